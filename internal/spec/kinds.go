@@ -107,14 +107,14 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 	case "Metadata":
 		return f.Number() >= 10 // uid, generation, version, created, deleted
 	case "Pool":
-		return f.Name() == "status" || f.Name() == "rollout" || f.Name() == "fleet" || f.Name() == "initializations"
+		return f.Name() == "status" || f.Name() == "rollout" || f.Name() == "fleet" || f.Name() == "initializations" || f.Name() == "images"
 	case "PoolSpec":
 		return f.Name() == "keep_size"
 	case "Network":
 		return f.Name() == "written"
 	case "VpnPeer":
 		return f.Name() == "address"
-	case "Workflow":
+	case "Provider", "Workflow":
 		return f.Name() == "status"
 	}
 	return false

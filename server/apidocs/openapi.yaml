@@ -257,6 +257,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
       responses:
         4XX:
@@ -1067,6 +1072,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -1509,6 +1519,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -1846,6 +1861,39 @@ paths:
           application/json:
             schema:
               $ref: '#/components/schemas/AbortRolloutBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SteerRolloutResponse'
+          description: Success.
+      tags:
+        - Rollout
+      x-role: operator
+  /v1/rollouts/{pool}:adoptImage:
+    post:
+      description: AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+      operationId: AdoptImage
+      parameters:
+        - example: web
+          in: path
+          name: pool
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/IfMatch'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/AdoptImageBody'
         required: false
       responses:
         4XX:
@@ -2568,6 +2616,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -2676,6 +2729,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -3232,6 +3290,11 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+          in: query
+          name: abandon
+          schema:
+            type: boolean
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -3542,6 +3605,20 @@ components:
             - type: integer
             - type: "null"
           description: The log index at which the address was released. The least recently released address is reused first.
+      type: object
+    AdoptImageBody:
+      additionalProperties: false
+      properties:
+        id:
+          description: The ID of the image to pin instead, for example the previous one.
+          maxLength: 512
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
       type: object
     AdoptMachineBody:
       additionalProperties: false
@@ -3908,10 +3985,10 @@ components:
         slot:
           type: string
         state:
-          description: 'The provider''s state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and size.'
+          description: 'The provider''s state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and size. For a firewall group, the rule.'
           type: string
         verdict:
-          description: One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch during launch or deletion) or kept (a kept disk).
+          description: One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch during launch or deletion), kept (a kept disk) or altered (a rule that a pool's firewall group has or lacks, unlike its manifest).
           type: string
       required:
         - machine
@@ -6638,6 +6715,42 @@ components:
           description: 'For qemu: the URL or absolute path of a qcow2 or raw disk image. Requires sha256.'
           maxLength: 2048
           pattern: ^(https?://[^ ]+|/[^ ]+)?$
+          type:
+            - string
+            - "null"
+      type: object
+    ImageSelector:
+      description: ImageSelector holds the settings of a pool that decide its image.
+      properties:
+        architecture:
+          type: string
+        image:
+          $ref: '#/components/schemas/Image'
+        os:
+          $ref: '#/components/schemas/OperatingSystem'
+        provider:
+          type: string
+      required:
+        - provider
+        - architecture
+      type: object
+    ImageSelectorInput:
+      additionalProperties: false
+      description: ImageSelector holds the settings of a pool that decide its image.
+      properties:
+        architecture:
+          type:
+            - string
+            - "null"
+        image:
+          anyOf:
+            - $ref: '#/components/schemas/ImageInput'
+            - type: "null"
+        os:
+          anyOf:
+            - $ref: '#/components/schemas/OperatingSystemInput'
+            - type: "null"
+        provider:
           type:
             - string
             - "null"
@@ -9417,6 +9530,54 @@ components:
         - PHASE_GONE
         - PHASE_FAILED
       type: string
+    PinnedImage:
+      description: PinnedImage is the image that a selector resolved to. New machines get it even after the vendor has published another.
+      properties:
+        id:
+          description: The provider's image ID. The next field is its display name.
+          type: string
+        name:
+          type: string
+        newerId:
+          description: The image that the selector resolves to now, if that is another. The next field is its display name.
+          type: string
+        newerName:
+          type: string
+        selector:
+          $ref: '#/components/schemas/ImageSelector'
+      required:
+        - id
+        - name
+        - newerId
+        - newerName
+      type: object
+    PinnedImageInput:
+      additionalProperties: false
+      description: PinnedImage is the image that a selector resolved to. New machines get it even after the vendor has published another.
+      properties:
+        id:
+          description: The provider's image ID. The next field is its display name.
+          type:
+            - string
+            - "null"
+        name:
+          type:
+            - string
+            - "null"
+        newerId:
+          description: The image that the selector resolves to now, if that is another. The next field is its display name.
+          type:
+            - string
+            - "null"
+        newerName:
+          type:
+            - string
+            - "null"
+        selector:
+          anyOf:
+            - $ref: '#/components/schemas/ImageSelectorInput'
+            - type: "null"
+      type: object
     Placement:
       description: Placement controls where machines run in a cloud and how they attach to its network.
       properties:
@@ -9632,6 +9793,11 @@ components:
         fleet:
           $ref: '#/components/schemas/FleetStatus'
           description: The state of the pool's lifetime and automatic scaling. Output only.
+        images:
+          description: The images that new machines boot from, one for each of the pool's recent selectors. Output only.
+          items:
+            $ref: '#/components/schemas/PinnedImage'
+          type: array
         initializations:
           description: The services that were initialized once for this pool. Output only.
           items:
@@ -9656,6 +9822,7 @@ components:
         - apiVersion
         - kind
         - initializations
+        - images
       type: object
     PoolEndpoint:
       description: PoolEndpoint is a service that each machine of a pool offers.
@@ -9724,6 +9891,13 @@ components:
             - $ref: '#/components/schemas/FleetStatusInput'
             - type: "null"
           description: The state of the pool's lifetime and automatic scaling. Output only.
+        images:
+          description: The images that new machines boot from, one for each of the pool's recent selectors. Output only.
+          items:
+            $ref: '#/components/schemas/PinnedImageInput'
+          type:
+            - array
+            - "null"
         initializations:
           description: The services that were initialized once for this pool. Output only.
           items:
@@ -10603,6 +10777,9 @@ components:
         spec:
           $ref: '#/components/schemas/ProviderSpec'
           description: The provider's type and settings.
+        status:
+          $ref: '#/components/schemas/ProviderStatus'
+          description: The cloud account that holds the provider's machines. Output only.
       required:
         - apiVersion
         - kind
@@ -10633,6 +10810,11 @@ components:
         spec:
           $ref: '#/components/schemas/ProviderSpecInput'
           description: The provider's type and settings.
+        status:
+          anyOf:
+            - $ref: '#/components/schemas/ProviderStatusInput'
+            - type: "null"
+          description: The cloud account that holds the provider's machines. Output only.
       required:
         - metadata
         - spec
@@ -10726,6 +10908,34 @@ components:
           maxProperties: 30
           type:
             - object
+            - "null"
+      type: object
+    ProviderStatus:
+      description: ProviderStatus identifies a cloud account. It is set once a machine has been seen there.
+      properties:
+        account:
+          description: The account or project and its region, for example 123456789012/eu-central-1. An endpoint that is not the vendor's follows after an @.
+          type: string
+        otherAccount:
+          description: Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+          type: string
+      required:
+        - account
+        - otherAccount
+      type: object
+    ProviderStatusInput:
+      additionalProperties: false
+      description: ProviderStatus identifies a cloud account. It is set once a machine has been seen there.
+      properties:
+        account:
+          description: The account or project and its region, for example 123456789012/eu-central-1. An endpoint that is not the vendor's follows after an @.
+          type:
+            - string
+            - "null"
+        otherAccount:
+          description: Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+          type:
+            - string
             - "null"
       type: object
     PutRecordBody:

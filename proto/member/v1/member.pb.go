@@ -1699,8 +1699,12 @@ func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
 }
 
 type PlanFirewallResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lines         []string               `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All changes as text, for servers below feature level 6.
+	Lines         []string `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	Add           []string `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	Remove        []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1738,6 +1742,27 @@ func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
 func (x *PlanFirewallResponse) GetLines() []string {
 	if x != nil {
 		return x.Lines
+	}
+	return nil
+}
+
+func (x *PlanFirewallResponse) GetAdd() []string {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *PlanFirewallResponse) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *PlanFirewallResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -2353,9 +2378,12 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x04last\x18\x03 \x01(\rR\x04last\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\tR\x04from\x12\x12\n" +
 	"\x04pool\x18\x05 \x01(\tR\x04pool\"\x18\n" +
-	"\x16EnsureFirewallResponse\",\n" +
+	"\x16EnsureFirewallResponse\"l\n" +
 	"\x14PlanFirewallResponse\x12\x14\n" +
-	"\x05lines\x18\x01 \x03(\tR\x05lines\".\n" +
+	"\x05lines\x18\x01 \x03(\tR\x05lines\x12\x10\n" +
+	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\".\n" +
 	"\x10FirewallsRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\")\n" +
 	"\x11FirewallsResponse\x12\x14\n" +

@@ -34,7 +34,9 @@ type Provider struct {
 	// The provider's name and labels.
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The provider's type and settings.
-	Spec          *ProviderSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec *ProviderSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The cloud account that holds the provider's machines. Output only.
+	Status        *ProviderStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +99,69 @@ func (x *Provider) GetSpec() *ProviderSpec {
 	return nil
 }
 
+func (x *Provider) GetStatus() *ProviderStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+// ProviderStatus identifies a cloud account. It is set once a machine has been seen there.
+type ProviderStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The account or project and its region, for example 123456789012/eu-central-1. An endpoint that is not the vendor's follows
+	// after an @.
+	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	// Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+	OtherAccount  string `protobuf:"bytes,2,opt,name=other_account,json=otherAccount,proto3" json:"other_account,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProviderStatus) Reset() {
+	*x = ProviderStatus{}
+	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProviderStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProviderStatus) ProtoMessage() {}
+
+func (x *ProviderStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProviderStatus.ProtoReflect.Descriptor instead.
+func (*ProviderStatus) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ProviderStatus) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *ProviderStatus) GetOtherAccount() string {
+	if x != nil {
+		return x.OtherAccount
+	}
+	return ""
+}
+
 // ProviderSpec selects and configures exactly one provider type.
 type ProviderSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -121,7 +186,7 @@ type ProviderSpec struct {
 
 func (x *ProviderSpec) Reset() {
 	*x = ProviderSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -133,7 +198,7 @@ func (x *ProviderSpec) String() string {
 func (*ProviderSpec) ProtoMessage() {}
 
 func (x *ProviderSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -146,7 +211,7 @@ func (x *ProviderSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderSpec.ProtoReflect.Descriptor instead.
 func (*ProviderSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ProviderSpec) GetType() isProviderSpec_Type {
@@ -297,7 +362,7 @@ type LocalProvider struct {
 
 func (x *LocalProvider) Reset() {
 	*x = LocalProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -309,7 +374,7 @@ func (x *LocalProvider) String() string {
 func (*LocalProvider) ProtoMessage() {}
 
 func (x *LocalProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -322,7 +387,7 @@ func (x *LocalProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalProvider.ProtoReflect.Descriptor instead.
 func (*LocalProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LocalProvider) GetOwner() string {
@@ -345,7 +410,7 @@ type Endpoint struct {
 
 func (x *Endpoint) Reset() {
 	*x = Endpoint{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +422,7 @@ func (x *Endpoint) String() string {
 func (*Endpoint) ProtoMessage() {}
 
 func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +435,7 @@ func (x *Endpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
 func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Endpoint) GetUrl() string {
@@ -408,7 +473,7 @@ type AwsProvider struct {
 
 func (x *AwsProvider) Reset() {
 	*x = AwsProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +485,7 @@ func (x *AwsProvider) String() string {
 func (*AwsProvider) ProtoMessage() {}
 
 func (x *AwsProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +498,7 @@ func (x *AwsProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsProvider.ProtoReflect.Descriptor instead.
 func (*AwsProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AwsProvider) GetRegion() string {
@@ -495,7 +560,7 @@ type GceProvider struct {
 
 func (x *GceProvider) Reset() {
 	*x = GceProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +572,7 @@ func (x *GceProvider) String() string {
 func (*GceProvider) ProtoMessage() {}
 
 func (x *GceProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +585,7 @@ func (x *GceProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GceProvider.ProtoReflect.Descriptor instead.
 func (*GceProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GceProvider) GetProject() string {
@@ -568,7 +633,7 @@ type OpenstackProvider struct {
 
 func (x *OpenstackProvider) Reset() {
 	*x = OpenstackProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +645,7 @@ func (x *OpenstackProvider) String() string {
 func (*OpenstackProvider) ProtoMessage() {}
 
 func (x *OpenstackProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +658,7 @@ func (x *OpenstackProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenstackProvider.ProtoReflect.Descriptor instead.
 func (*OpenstackProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OpenstackProvider) GetCloud() string {
@@ -639,7 +704,7 @@ type QemuProvider struct {
 
 func (x *QemuProvider) Reset() {
 	*x = QemuProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +716,7 @@ func (x *QemuProvider) String() string {
 func (*QemuProvider) ProtoMessage() {}
 
 func (x *QemuProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +729,7 @@ func (x *QemuProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QemuProvider.ProtoReflect.Descriptor instead.
 func (*QemuProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *QemuProvider) GetOwner() string {
@@ -713,7 +778,7 @@ type SimProvider struct {
 
 func (x *SimProvider) Reset() {
 	*x = SimProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +790,7 @@ func (x *SimProvider) String() string {
 func (*SimProvider) ProtoMessage() {}
 
 func (x *SimProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +803,7 @@ func (x *SimProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SimProvider.ProtoReflect.Descriptor instead.
 func (*SimProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SimProvider) GetOwner() string {
@@ -806,7 +871,7 @@ type StaticProvider struct {
 
 func (x *StaticProvider) Reset() {
 	*x = StaticProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +883,7 @@ func (x *StaticProvider) String() string {
 func (*StaticProvider) ProtoMessage() {}
 
 func (x *StaticProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +896,7 @@ func (x *StaticProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticProvider.ProtoReflect.Descriptor instead.
 func (*StaticProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{10}
 }
 
 // Network is a routing domain: addresses are unique within it.
@@ -853,7 +918,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +930,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +943,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Network) GetApiVersion() string {
@@ -954,7 +1019,7 @@ type NetworkSpec struct {
 
 func (x *NetworkSpec) Reset() {
 	*x = NetworkSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1031,7 @@ func (x *NetworkSpec) String() string {
 func (*NetworkSpec) ProtoMessage() {}
 
 func (x *NetworkSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1044,7 @@ func (x *NetworkSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSpec.ProtoReflect.Descriptor instead.
 func (*NetworkSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NetworkSpec) GetCidr() string {
@@ -1090,7 +1155,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1167,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1180,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Zone) GetApiVersion() string {
@@ -1166,7 +1231,7 @@ type ZoneSpec struct {
 
 func (x *ZoneSpec) Reset() {
 	*x = ZoneSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1243,7 @@ func (x *ZoneSpec) String() string {
 func (*ZoneSpec) ProtoMessage() {}
 
 func (x *ZoneSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1256,7 @@ func (x *ZoneSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneSpec.ProtoReflect.Descriptor instead.
 func (*ZoneSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ZoneSpec) GetDomain() string {
@@ -1242,7 +1307,7 @@ type ZoneTransfer struct {
 
 func (x *ZoneTransfer) Reset() {
 	*x = ZoneTransfer{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1319,7 @@ func (x *ZoneTransfer) String() string {
 func (*ZoneTransfer) ProtoMessage() {}
 
 func (x *ZoneTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1332,7 @@ func (x *ZoneTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneTransfer.ProtoReflect.Descriptor instead.
 func (*ZoneTransfer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ZoneTransfer) GetKeys() []*TransferKey {
@@ -1299,7 +1364,7 @@ type TransferKey struct {
 
 func (x *TransferKey) Reset() {
 	*x = TransferKey{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1376,7 @@ func (x *TransferKey) String() string {
 func (*TransferKey) ProtoMessage() {}
 
 func (x *TransferKey) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1389,7 @@ func (x *TransferKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferKey.ProtoReflect.Descriptor instead.
 func (*TransferKey) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferKey) GetName() string {
@@ -1361,7 +1426,7 @@ type Secondary struct {
 
 func (x *Secondary) Reset() {
 	*x = Secondary{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1438,7 @@ func (x *Secondary) String() string {
 func (*Secondary) ProtoMessage() {}
 
 func (x *Secondary) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1451,7 @@ func (x *Secondary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secondary.ProtoReflect.Descriptor instead.
 func (*Secondary) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Secondary) GetAddress() string {
@@ -1426,7 +1491,7 @@ type StaticRecord struct {
 
 func (x *StaticRecord) Reset() {
 	*x = StaticRecord{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1503,7 @@ func (x *StaticRecord) String() string {
 func (*StaticRecord) ProtoMessage() {}
 
 func (x *StaticRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1516,7 @@ func (x *StaticRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticRecord.ProtoReflect.Descriptor instead.
 func (*StaticRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StaticRecord) GetName() string {
@@ -1513,7 +1578,7 @@ type ServiceRecord struct {
 
 func (x *ServiceRecord) Reset() {
 	*x = ServiceRecord{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1590,7 @@ func (x *ServiceRecord) String() string {
 func (*ServiceRecord) ProtoMessage() {}
 
 func (x *ServiceRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1603,7 @@ func (x *ServiceRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceRecord.ProtoReflect.Descriptor instead.
 func (*ServiceRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ServiceRecord) GetPriority() uint32 {
@@ -1596,7 +1661,7 @@ type ZoneKey struct {
 
 func (x *ZoneKey) Reset() {
 	*x = ZoneKey{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1608,7 +1673,7 @@ func (x *ZoneKey) String() string {
 func (*ZoneKey) ProtoMessage() {}
 
 func (x *ZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1621,7 +1686,7 @@ func (x *ZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKey.ProtoReflect.Descriptor instead.
 func (*ZoneKey) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ZoneKey) GetMetadata() *Metadata {
@@ -1708,7 +1773,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1785,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1798,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Slot) GetMetadata() *Metadata {
@@ -1801,7 +1866,7 @@ type AddressClaim struct {
 
 func (x *AddressClaim) Reset() {
 	*x = AddressClaim{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1878,7 @@ func (x *AddressClaim) String() string {
 func (*AddressClaim) ProtoMessage() {}
 
 func (x *AddressClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1891,7 @@ func (x *AddressClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressClaim.ProtoReflect.Descriptor instead.
 func (*AddressClaim) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddressClaim) GetMetadata() *Metadata {
@@ -1868,7 +1933,7 @@ var File_provisionr_v1_infra_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xdc\x01\n" +
+	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\x99\x02\n" +
 	"\bProvider\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -1877,7 +1942,11 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\n" +
 	"\bProviderR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x127\n" +
-	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.ProviderSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\"\x87\x05\n" +
+	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.ProviderSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x12;\n" +
+	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.ProviderStatusB\x04\xb0\xed\x18\x06R\x06status\"O\n" +
+	"\x0eProviderStatus\x12\x18\n" +
+	"\aaccount\x18\x01 \x01(\tR\aaccount\x12#\n" +
+	"\rother_account\x18\x02 \x01(\tR\fotherAccount\"\x87\x05\n" +
 	"\fProviderSpec\x124\n" +
 	"\x05local\x18\x01 \x01(\v2\x1c.provisionr.v1.LocalProviderH\x00R\x05local\x12.\n" +
 	"\x03aws\x18\x02 \x01(\v2\x1a.provisionr.v1.AwsProviderH\x00R\x03aws\x12.\n" +
@@ -2037,76 +2106,78 @@ func file_provisionr_v1_infra_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_infra_proto_rawDescData
 }
 
-var file_provisionr_v1_infra_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_provisionr_v1_infra_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_provisionr_v1_infra_proto_goTypes = []any{
 	(*Provider)(nil),              // 0: provisionr.v1.Provider
-	(*ProviderSpec)(nil),          // 1: provisionr.v1.ProviderSpec
-	(*LocalProvider)(nil),         // 2: provisionr.v1.LocalProvider
-	(*Endpoint)(nil),              // 3: provisionr.v1.Endpoint
-	(*AwsProvider)(nil),           // 4: provisionr.v1.AwsProvider
-	(*GceProvider)(nil),           // 5: provisionr.v1.GceProvider
-	(*OpenstackProvider)(nil),     // 6: provisionr.v1.OpenstackProvider
-	(*QemuProvider)(nil),          // 7: provisionr.v1.QemuProvider
-	(*SimProvider)(nil),           // 8: provisionr.v1.SimProvider
-	(*StaticProvider)(nil),        // 9: provisionr.v1.StaticProvider
-	(*Network)(nil),               // 10: provisionr.v1.Network
-	(*NetworkSpec)(nil),           // 11: provisionr.v1.NetworkSpec
-	(*Zone)(nil),                  // 12: provisionr.v1.Zone
-	(*ZoneSpec)(nil),              // 13: provisionr.v1.ZoneSpec
-	(*ZoneTransfer)(nil),          // 14: provisionr.v1.ZoneTransfer
-	(*TransferKey)(nil),           // 15: provisionr.v1.TransferKey
-	(*Secondary)(nil),             // 16: provisionr.v1.Secondary
-	(*StaticRecord)(nil),          // 17: provisionr.v1.StaticRecord
-	(*ServiceRecord)(nil),         // 18: provisionr.v1.ServiceRecord
-	(*ZoneKey)(nil),               // 19: provisionr.v1.ZoneKey
-	(*Slot)(nil),                  // 20: provisionr.v1.Slot
-	(*AddressClaim)(nil),          // 21: provisionr.v1.AddressClaim
-	nil,                           // 22: provisionr.v1.ProviderSpec.TagsEntry
-	nil,                           // 23: provisionr.v1.NetworkSpec.PackageMirrorsEntry
-	(*Metadata)(nil),              // 24: provisionr.v1.Metadata
-	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*ProviderStatus)(nil),        // 1: provisionr.v1.ProviderStatus
+	(*ProviderSpec)(nil),          // 2: provisionr.v1.ProviderSpec
+	(*LocalProvider)(nil),         // 3: provisionr.v1.LocalProvider
+	(*Endpoint)(nil),              // 4: provisionr.v1.Endpoint
+	(*AwsProvider)(nil),           // 5: provisionr.v1.AwsProvider
+	(*GceProvider)(nil),           // 6: provisionr.v1.GceProvider
+	(*OpenstackProvider)(nil),     // 7: provisionr.v1.OpenstackProvider
+	(*QemuProvider)(nil),          // 8: provisionr.v1.QemuProvider
+	(*SimProvider)(nil),           // 9: provisionr.v1.SimProvider
+	(*StaticProvider)(nil),        // 10: provisionr.v1.StaticProvider
+	(*Network)(nil),               // 11: provisionr.v1.Network
+	(*NetworkSpec)(nil),           // 12: provisionr.v1.NetworkSpec
+	(*Zone)(nil),                  // 13: provisionr.v1.Zone
+	(*ZoneSpec)(nil),              // 14: provisionr.v1.ZoneSpec
+	(*ZoneTransfer)(nil),          // 15: provisionr.v1.ZoneTransfer
+	(*TransferKey)(nil),           // 16: provisionr.v1.TransferKey
+	(*Secondary)(nil),             // 17: provisionr.v1.Secondary
+	(*StaticRecord)(nil),          // 18: provisionr.v1.StaticRecord
+	(*ServiceRecord)(nil),         // 19: provisionr.v1.ServiceRecord
+	(*ZoneKey)(nil),               // 20: provisionr.v1.ZoneKey
+	(*Slot)(nil),                  // 21: provisionr.v1.Slot
+	(*AddressClaim)(nil),          // 22: provisionr.v1.AddressClaim
+	nil,                           // 23: provisionr.v1.ProviderSpec.TagsEntry
+	nil,                           // 24: provisionr.v1.NetworkSpec.PackageMirrorsEntry
+	(*Metadata)(nil),              // 25: provisionr.v1.Metadata
+	(*durationpb.Duration)(nil),   // 26: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
 }
 var file_provisionr_v1_infra_proto_depIdxs = []int32{
-	24, // 0: provisionr.v1.Provider.metadata:type_name -> provisionr.v1.Metadata
-	1,  // 1: provisionr.v1.Provider.spec:type_name -> provisionr.v1.ProviderSpec
-	2,  // 2: provisionr.v1.ProviderSpec.local:type_name -> provisionr.v1.LocalProvider
-	4,  // 3: provisionr.v1.ProviderSpec.aws:type_name -> provisionr.v1.AwsProvider
-	5,  // 4: provisionr.v1.ProviderSpec.gce:type_name -> provisionr.v1.GceProvider
-	6,  // 5: provisionr.v1.ProviderSpec.openstack:type_name -> provisionr.v1.OpenstackProvider
-	7,  // 6: provisionr.v1.ProviderSpec.qemu:type_name -> provisionr.v1.QemuProvider
-	8,  // 7: provisionr.v1.ProviderSpec.sim:type_name -> provisionr.v1.SimProvider
-	9,  // 8: provisionr.v1.ProviderSpec.static:type_name -> provisionr.v1.StaticProvider
-	22, // 9: provisionr.v1.ProviderSpec.tags:type_name -> provisionr.v1.ProviderSpec.TagsEntry
-	3,  // 10: provisionr.v1.AwsProvider.ec2:type_name -> provisionr.v1.Endpoint
-	3,  // 11: provisionr.v1.AwsProvider.ssm:type_name -> provisionr.v1.Endpoint
-	3,  // 12: provisionr.v1.AwsProvider.sts:type_name -> provisionr.v1.Endpoint
-	3,  // 13: provisionr.v1.GceProvider.compute:type_name -> provisionr.v1.Endpoint
-	3,  // 14: provisionr.v1.OpenstackProvider.identity:type_name -> provisionr.v1.Endpoint
-	25, // 15: provisionr.v1.SimProvider.latency:type_name -> google.protobuf.Duration
-	25, // 16: provisionr.v1.SimProvider.boot:type_name -> google.protobuf.Duration
-	25, // 17: provisionr.v1.SimProvider.consistency:type_name -> google.protobuf.Duration
-	24, // 18: provisionr.v1.Network.metadata:type_name -> provisionr.v1.Metadata
-	11, // 19: provisionr.v1.Network.spec:type_name -> provisionr.v1.NetworkSpec
-	11, // 20: provisionr.v1.Network.written:type_name -> provisionr.v1.NetworkSpec
-	23, // 21: provisionr.v1.NetworkSpec.package_mirrors:type_name -> provisionr.v1.NetworkSpec.PackageMirrorsEntry
-	24, // 22: provisionr.v1.Zone.metadata:type_name -> provisionr.v1.Metadata
-	13, // 23: provisionr.v1.Zone.spec:type_name -> provisionr.v1.ZoneSpec
-	17, // 24: provisionr.v1.ZoneSpec.records:type_name -> provisionr.v1.StaticRecord
-	14, // 25: provisionr.v1.ZoneSpec.transfer:type_name -> provisionr.v1.ZoneTransfer
-	15, // 26: provisionr.v1.ZoneTransfer.keys:type_name -> provisionr.v1.TransferKey
-	16, // 27: provisionr.v1.ZoneTransfer.secondaries:type_name -> provisionr.v1.Secondary
-	18, // 28: provisionr.v1.StaticRecord.services:type_name -> provisionr.v1.ServiceRecord
-	24, // 29: provisionr.v1.ZoneKey.metadata:type_name -> provisionr.v1.Metadata
-	26, // 30: provisionr.v1.ZoneKey.since:type_name -> google.protobuf.Timestamp
-	26, // 31: provisionr.v1.ZoneKey.signed:type_name -> google.protobuf.Timestamp
-	24, // 32: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
-	24, // 33: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	25, // 0: provisionr.v1.Provider.metadata:type_name -> provisionr.v1.Metadata
+	2,  // 1: provisionr.v1.Provider.spec:type_name -> provisionr.v1.ProviderSpec
+	1,  // 2: provisionr.v1.Provider.status:type_name -> provisionr.v1.ProviderStatus
+	3,  // 3: provisionr.v1.ProviderSpec.local:type_name -> provisionr.v1.LocalProvider
+	5,  // 4: provisionr.v1.ProviderSpec.aws:type_name -> provisionr.v1.AwsProvider
+	6,  // 5: provisionr.v1.ProviderSpec.gce:type_name -> provisionr.v1.GceProvider
+	7,  // 6: provisionr.v1.ProviderSpec.openstack:type_name -> provisionr.v1.OpenstackProvider
+	8,  // 7: provisionr.v1.ProviderSpec.qemu:type_name -> provisionr.v1.QemuProvider
+	9,  // 8: provisionr.v1.ProviderSpec.sim:type_name -> provisionr.v1.SimProvider
+	10, // 9: provisionr.v1.ProviderSpec.static:type_name -> provisionr.v1.StaticProvider
+	23, // 10: provisionr.v1.ProviderSpec.tags:type_name -> provisionr.v1.ProviderSpec.TagsEntry
+	4,  // 11: provisionr.v1.AwsProvider.ec2:type_name -> provisionr.v1.Endpoint
+	4,  // 12: provisionr.v1.AwsProvider.ssm:type_name -> provisionr.v1.Endpoint
+	4,  // 13: provisionr.v1.AwsProvider.sts:type_name -> provisionr.v1.Endpoint
+	4,  // 14: provisionr.v1.GceProvider.compute:type_name -> provisionr.v1.Endpoint
+	4,  // 15: provisionr.v1.OpenstackProvider.identity:type_name -> provisionr.v1.Endpoint
+	26, // 16: provisionr.v1.SimProvider.latency:type_name -> google.protobuf.Duration
+	26, // 17: provisionr.v1.SimProvider.boot:type_name -> google.protobuf.Duration
+	26, // 18: provisionr.v1.SimProvider.consistency:type_name -> google.protobuf.Duration
+	25, // 19: provisionr.v1.Network.metadata:type_name -> provisionr.v1.Metadata
+	12, // 20: provisionr.v1.Network.spec:type_name -> provisionr.v1.NetworkSpec
+	12, // 21: provisionr.v1.Network.written:type_name -> provisionr.v1.NetworkSpec
+	24, // 22: provisionr.v1.NetworkSpec.package_mirrors:type_name -> provisionr.v1.NetworkSpec.PackageMirrorsEntry
+	25, // 23: provisionr.v1.Zone.metadata:type_name -> provisionr.v1.Metadata
+	14, // 24: provisionr.v1.Zone.spec:type_name -> provisionr.v1.ZoneSpec
+	18, // 25: provisionr.v1.ZoneSpec.records:type_name -> provisionr.v1.StaticRecord
+	15, // 26: provisionr.v1.ZoneSpec.transfer:type_name -> provisionr.v1.ZoneTransfer
+	16, // 27: provisionr.v1.ZoneTransfer.keys:type_name -> provisionr.v1.TransferKey
+	17, // 28: provisionr.v1.ZoneTransfer.secondaries:type_name -> provisionr.v1.Secondary
+	19, // 29: provisionr.v1.StaticRecord.services:type_name -> provisionr.v1.ServiceRecord
+	25, // 30: provisionr.v1.ZoneKey.metadata:type_name -> provisionr.v1.Metadata
+	27, // 31: provisionr.v1.ZoneKey.since:type_name -> google.protobuf.Timestamp
+	27, // 32: provisionr.v1.ZoneKey.signed:type_name -> google.protobuf.Timestamp
+	25, // 33: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	25, // 34: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_infra_proto_init() }
@@ -2115,7 +2186,7 @@ func file_provisionr_v1_infra_proto_init() {
 		return
 	}
 	file_provisionr_v1_meta_proto_init()
-	file_provisionr_v1_infra_proto_msgTypes[1].OneofWrappers = []any{
+	file_provisionr_v1_infra_proto_msgTypes[2].OneofWrappers = []any{
 		(*ProviderSpec_Local)(nil),
 		(*ProviderSpec_Aws)(nil),
 		(*ProviderSpec_Gce)(nil),
@@ -2130,7 +2201,7 @@ func file_provisionr_v1_infra_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_infra_proto_rawDesc), len(file_provisionr_v1_infra_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -110,7 +110,9 @@ type Pool struct {
 	// The progress of the current generation. Output only.
 	Rollout *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// The state of the pool's lifetime and automatic scaling. Output only.
-	Fleet         *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
+	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
+	// The images that new machines boot from, one for each of the pool's recent selectors. Output only.
+	Images        []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +203,161 @@ func (x *Pool) GetFleet() *FleetStatus {
 	return nil
 }
 
+func (x *Pool) GetImages() []*PinnedImage {
+	if x != nil {
+		return x.Images
+	}
+	return nil
+}
+
+// PinnedImage is the image that a selector resolved to. New machines get it even after the vendor has published another.
+type PinnedImage struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Selector *ImageSelector         `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
+	// The provider's image ID. The next field is its display name.
+	Id   string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The image that the selector resolves to now, if that is another. The next field is its display name.
+	NewerId       string `protobuf:"bytes,4,opt,name=newer_id,json=newerId,proto3" json:"newer_id,omitempty"`
+	NewerName     string `protobuf:"bytes,5,opt,name=newer_name,json=newerName,proto3" json:"newer_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinnedImage) Reset() {
+	*x = PinnedImage{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinnedImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinnedImage) ProtoMessage() {}
+
+func (x *PinnedImage) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinnedImage.ProtoReflect.Descriptor instead.
+func (*PinnedImage) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PinnedImage) GetSelector() *ImageSelector {
+	if x != nil {
+		return x.Selector
+	}
+	return nil
+}
+
+func (x *PinnedImage) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *PinnedImage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PinnedImage) GetNewerId() string {
+	if x != nil {
+		return x.NewerId
+	}
+	return ""
+}
+
+func (x *PinnedImage) GetNewerName() string {
+	if x != nil {
+		return x.NewerName
+	}
+	return ""
+}
+
+// ImageSelector holds the settings of a pool that decide its image.
+type ImageSelector struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Os            *OperatingSystem       `protobuf:"bytes,2,opt,name=os,proto3" json:"os,omitempty"`
+	Architecture  string                 `protobuf:"bytes,3,opt,name=architecture,proto3" json:"architecture,omitempty"`
+	Image         *Image                 `protobuf:"bytes,4,opt,name=image,proto3" json:"image,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImageSelector) Reset() {
+	*x = ImageSelector{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImageSelector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImageSelector) ProtoMessage() {}
+
+func (x *ImageSelector) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImageSelector.ProtoReflect.Descriptor instead.
+func (*ImageSelector) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ImageSelector) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *ImageSelector) GetOs() *OperatingSystem {
+	if x != nil {
+		return x.Os
+	}
+	return nil
+}
+
+func (x *ImageSelector) GetArchitecture() string {
+	if x != nil {
+		return x.Architecture
+	}
+	return ""
+}
+
+func (x *ImageSelector) GetImage() *Image {
+	if x != nil {
+		return x.Image
+	}
+	return nil
+}
+
 // Rollout is the stored progress of a pool's rollout.
 type Rollout struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -236,7 +393,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -248,7 +405,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -261,7 +418,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Rollout) GetSettled() uint64 {
@@ -365,7 +522,7 @@ type RolloutWait struct {
 
 func (x *RolloutWait) Reset() {
 	*x = RolloutWait{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +534,7 @@ func (x *RolloutWait) String() string {
 func (*RolloutWait) ProtoMessage() {}
 
 func (x *RolloutWait) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +547,7 @@ func (x *RolloutWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutWait.ProtoReflect.Descriptor instead.
 func (*RolloutWait) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RolloutWait) GetKind() WaitKind {
@@ -444,7 +601,7 @@ type Initialization struct {
 
 func (x *Initialization) Reset() {
 	*x = Initialization{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +613,7 @@ func (x *Initialization) String() string {
 func (*Initialization) ProtoMessage() {}
 
 func (x *Initialization) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +626,7 @@ func (x *Initialization) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialization.ProtoReflect.Descriptor instead.
 func (*Initialization) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Initialization) GetService() string {
@@ -523,7 +680,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -535,7 +692,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -548,7 +705,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Revision) GetPool() string {
@@ -630,7 +787,7 @@ type Undo struct {
 
 func (x *Undo) Reset() {
 	*x = Undo{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +799,7 @@ func (x *Undo) String() string {
 func (*Undo) ProtoMessage() {}
 
 func (x *Undo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +812,7 @@ func (x *Undo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undo.ProtoReflect.Descriptor instead.
 func (*Undo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Undo) GetTo() uint64 {
@@ -796,7 +953,7 @@ type PoolSpec struct {
 
 func (x *PoolSpec) Reset() {
 	*x = PoolSpec{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +965,7 @@ func (x *PoolSpec) String() string {
 func (*PoolSpec) ProtoMessage() {}
 
 func (x *PoolSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +978,7 @@ func (x *PoolSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSpec.ProtoReflect.Descriptor instead.
 func (*PoolSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PoolSpec) GetSize() uint32 {
@@ -1168,7 +1325,7 @@ type PoolEndpoint struct {
 
 func (x *PoolEndpoint) Reset() {
 	*x = PoolEndpoint{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1337,7 @@ func (x *PoolEndpoint) String() string {
 func (*PoolEndpoint) ProtoMessage() {}
 
 func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1350,7 @@ func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolEndpoint.ProtoReflect.Descriptor instead.
 func (*PoolEndpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PoolEndpoint) GetService() string {
@@ -1230,7 +1387,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1399,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1412,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -1296,7 +1453,7 @@ type Hardware struct {
 
 func (x *Hardware) Reset() {
 	*x = Hardware{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1465,7 @@ func (x *Hardware) String() string {
 func (*Hardware) ProtoMessage() {}
 
 func (x *Hardware) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1478,7 @@ func (x *Hardware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hardware.ProtoReflect.Descriptor instead.
 func (*Hardware) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Hardware) GetCpus() uint32 {
@@ -1399,7 +1556,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1568,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1581,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Disk) GetSizeGib() uint32 {
@@ -1499,7 +1656,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1668,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1681,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Image) GetId() string {
@@ -1613,7 +1770,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1782,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1795,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Placement) GetZones() []string {
@@ -1731,7 +1888,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1900,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1913,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Spot) GetMaxPrice() string {
@@ -1799,7 +1956,7 @@ type Safety struct {
 
 func (x *Safety) Reset() {
 	*x = Safety{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1968,7 @@ func (x *Safety) String() string {
 func (*Safety) ProtoMessage() {}
 
 func (x *Safety) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1981,7 @@ func (x *Safety) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Safety.ProtoReflect.Descriptor instead.
 func (*Safety) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Safety) GetMaxUnavailable() uint32 {
@@ -1892,7 +2049,7 @@ type VerifyPolicy struct {
 
 func (x *VerifyPolicy) Reset() {
 	*x = VerifyPolicy{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2061,7 @@ func (x *VerifyPolicy) String() string {
 func (*VerifyPolicy) ProtoMessage() {}
 
 func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2074,7 @@ func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPolicy.ProtoReflect.Descriptor instead.
 func (*VerifyPolicy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VerifyPolicy) GetUnprovable() []string {
@@ -1968,7 +2125,7 @@ type PoolStatus struct {
 
 func (x *PoolStatus) Reset() {
 	*x = PoolStatus{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2137,7 @@ func (x *PoolStatus) String() string {
 func (*PoolStatus) ProtoMessage() {}
 
 func (x *PoolStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2150,7 @@ func (x *PoolStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolStatus.ProtoReflect.Descriptor instead.
 func (*PoolStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PoolStatus) GetReady() uint32 {
@@ -2070,7 +2227,7 @@ type SlotFailure struct {
 
 func (x *SlotFailure) Reset() {
 	*x = SlotFailure{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2239,7 @@ func (x *SlotFailure) String() string {
 func (*SlotFailure) ProtoMessage() {}
 
 func (x *SlotFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2252,7 @@ func (x *SlotFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotFailure.ProtoReflect.Descriptor instead.
 func (*SlotFailure) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SlotFailure) GetSlot() string {
@@ -2116,7 +2273,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xc2\x03\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xfc\x03\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2129,7 +2286,20 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\v2\x19.provisionr.v1.PoolStatusR\x06status\x126\n" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
-	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\"\x80\x03\n" +
+	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\x128\n" +
+	"\x06images\x18\x14 \x03(\v2\x1a.provisionr.v1.PinnedImageB\x04\xb0\xed\x18\x06R\x06images\"\xa5\x01\n" +
+	"\vPinnedImage\x128\n" +
+	"\bselector\x18\x01 \x01(\v2\x1c.provisionr.v1.ImageSelectorR\bselector\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x19\n" +
+	"\bnewer_id\x18\x04 \x01(\tR\anewerId\x12\x1d\n" +
+	"\n" +
+	"newer_name\x18\x05 \x01(\tR\tnewerName\"\xab\x01\n" +
+	"\rImageSelector\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12.\n" +
+	"\x02os\x18\x02 \x01(\v2\x1e.provisionr.v1.OperatingSystemR\x02os\x12\"\n" +
+	"\farchitecture\x18\x03 \x01(\tR\farchitecture\x12*\n" +
+	"\x05image\x18\x04 \x01(\v2\x14.provisionr.v1.ImageR\x05image\"\x80\x03\n" +
 	"\aRollout\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\rR\amembers\x12\x16\n" +
@@ -2348,123 +2518,129 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
 	(*Pool)(nil),                  // 1: provisionr.v1.Pool
-	(*Rollout)(nil),               // 2: provisionr.v1.Rollout
-	(*RolloutWait)(nil),           // 3: provisionr.v1.RolloutWait
-	(*Initialization)(nil),        // 4: provisionr.v1.Initialization
-	(*Revision)(nil),              // 5: provisionr.v1.Revision
-	(*Undo)(nil),                  // 6: provisionr.v1.Undo
-	(*PoolSpec)(nil),              // 7: provisionr.v1.PoolSpec
-	(*PoolEndpoint)(nil),          // 8: provisionr.v1.PoolEndpoint
-	(*OperatingSystem)(nil),       // 9: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 10: provisionr.v1.Hardware
-	(*Disk)(nil),                  // 11: provisionr.v1.Disk
-	(*Image)(nil),                 // 12: provisionr.v1.Image
-	(*Placement)(nil),             // 13: provisionr.v1.Placement
-	(*Spot)(nil),                  // 14: provisionr.v1.Spot
-	(*Safety)(nil),                // 15: provisionr.v1.Safety
-	(*VerifyPolicy)(nil),          // 16: provisionr.v1.VerifyPolicy
-	(*PoolStatus)(nil),            // 17: provisionr.v1.PoolStatus
-	(*SlotFailure)(nil),           // 18: provisionr.v1.SlotFailure
-	nil,                           // 19: provisionr.v1.Revision.SecretsEntry
-	nil,                           // 20: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 21: provisionr.v1.PoolSpec.SysctlEntry
-	(*Metadata)(nil),              // 22: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 23: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*Failure)(nil),               // 25: provisionr.v1.Failure
-	(*Caller)(nil),                // 26: provisionr.v1.Caller
-	(*Repository)(nil),            // 27: provisionr.v1.Repository
-	(*Package)(nil),               // 28: provisionr.v1.Package
-	(*File)(nil),                  // 29: provisionr.v1.File
-	(*UserAccount)(nil),           // 30: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 31: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 32: provisionr.v1.Firewall
-	(*Service)(nil),               // 33: provisionr.v1.Service
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
-	(*Jobs)(nil),                  // 35: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 36: provisionr.v1.Scaling
-	(*Download)(nil),              // 37: provisionr.v1.Download
-	(*Group)(nil),                 // 38: provisionr.v1.Group
-	(*Ssh)(nil),                   // 39: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 40: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 41: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 42: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 43: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 44: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 45: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 46: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 47: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 48: provisionr.v1.Check
+	(*PinnedImage)(nil),           // 2: provisionr.v1.PinnedImage
+	(*ImageSelector)(nil),         // 3: provisionr.v1.ImageSelector
+	(*Rollout)(nil),               // 4: provisionr.v1.Rollout
+	(*RolloutWait)(nil),           // 5: provisionr.v1.RolloutWait
+	(*Initialization)(nil),        // 6: provisionr.v1.Initialization
+	(*Revision)(nil),              // 7: provisionr.v1.Revision
+	(*Undo)(nil),                  // 8: provisionr.v1.Undo
+	(*PoolSpec)(nil),              // 9: provisionr.v1.PoolSpec
+	(*PoolEndpoint)(nil),          // 10: provisionr.v1.PoolEndpoint
+	(*OperatingSystem)(nil),       // 11: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 12: provisionr.v1.Hardware
+	(*Disk)(nil),                  // 13: provisionr.v1.Disk
+	(*Image)(nil),                 // 14: provisionr.v1.Image
+	(*Placement)(nil),             // 15: provisionr.v1.Placement
+	(*Spot)(nil),                  // 16: provisionr.v1.Spot
+	(*Safety)(nil),                // 17: provisionr.v1.Safety
+	(*VerifyPolicy)(nil),          // 18: provisionr.v1.VerifyPolicy
+	(*PoolStatus)(nil),            // 19: provisionr.v1.PoolStatus
+	(*SlotFailure)(nil),           // 20: provisionr.v1.SlotFailure
+	nil,                           // 21: provisionr.v1.Revision.SecretsEntry
+	nil,                           // 22: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 23: provisionr.v1.PoolSpec.SysctlEntry
+	(*Metadata)(nil),              // 24: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 25: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*Failure)(nil),               // 27: provisionr.v1.Failure
+	(*Caller)(nil),                // 28: provisionr.v1.Caller
+	(*Repository)(nil),            // 29: provisionr.v1.Repository
+	(*Package)(nil),               // 30: provisionr.v1.Package
+	(*File)(nil),                  // 31: provisionr.v1.File
+	(*UserAccount)(nil),           // 32: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 33: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 34: provisionr.v1.Firewall
+	(*Service)(nil),               // 35: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*Jobs)(nil),                  // 37: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 38: provisionr.v1.Scaling
+	(*Download)(nil),              // 39: provisionr.v1.Download
+	(*Group)(nil),                 // 40: provisionr.v1.Group
+	(*Ssh)(nil),                   // 41: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 42: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 43: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 44: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 45: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 46: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 47: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 48: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 49: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 50: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	22, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
-	7,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
-	4,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
-	17, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
-	2,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	23, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	24, // 6: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	25, // 7: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
-	3,  // 8: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
-	0,  // 9: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	24, // 10: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	24, // 11: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	24, // 12: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
-	7,  // 13: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	24, // 14: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	26, // 15: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	6,  // 16: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	19, // 17: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	25, // 18: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	9,  // 19: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	10, // 20: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	12, // 21: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	13, // 22: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	27, // 23: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	28, // 24: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	29, // 25: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	30, // 26: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	31, // 27: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	32, // 28: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	33, // 29: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	20, // 30: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	14, // 31: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	34, // 32: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	34, // 33: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	35, // 34: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	36, // 35: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	15, // 36: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	16, // 37: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	37, // 38: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	38, // 39: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	39, // 40: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	21, // 41: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	40, // 42: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	41, // 43: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	42, // 44: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	43, // 45: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	44, // 46: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	45, // 47: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	46, // 48: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	8,  // 49: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	47, // 50: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	48, // 51: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	11, // 52: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	11, // 53: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	34, // 54: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	34, // 55: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	34, // 56: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	18, // 57: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	25, // 58: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	24, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	9,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
+	6,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
+	19, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
+	4,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
+	25, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	2,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
+	3,  // 7: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
+	11, // 8: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
+	14, // 9: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
+	26, // 10: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	27, // 11: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	5,  // 12: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
+	0,  // 13: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
+	26, // 14: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	26, // 15: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	26, // 16: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	9,  // 17: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	26, // 18: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	28, // 19: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	8,  // 20: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
+	21, // 21: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	27, // 22: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	11, // 23: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	12, // 24: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	14, // 25: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	15, // 26: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	29, // 27: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	30, // 28: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	31, // 29: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	32, // 30: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	33, // 31: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	34, // 32: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	35, // 33: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	22, // 34: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	16, // 35: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	36, // 36: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	36, // 37: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	37, // 38: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	38, // 39: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	17, // 40: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	18, // 41: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	39, // 42: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	40, // 43: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	41, // 44: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	23, // 45: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	42, // 46: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	43, // 47: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	44, // 48: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	45, // 49: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	46, // 50: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	47, // 51: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	48, // 52: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	10, // 53: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	49, // 54: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	50, // 55: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	13, // 56: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	13, // 57: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	36, // 58: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	36, // 59: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	36, // 60: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	20, // 61: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	27, // 62: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -2479,16 +2655,16 @@ func file_provisionr_v1_pool_proto_init() {
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
-	file_provisionr_v1_pool_proto_msgTypes[6].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
 	file_provisionr_v1_pool_proto_msgTypes[14].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

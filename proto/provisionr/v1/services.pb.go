@@ -2692,6 +2692,67 @@ func (x *AbortRolloutRequest) GetRequestId() string {
 	return ""
 }
 
+type AdoptImageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The ID of the image to pin instead, for example the previous one.
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdoptImageRequest) Reset() {
+	*x = AdoptImageRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdoptImageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdoptImageRequest) ProtoMessage() {}
+
+func (x *AdoptImageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdoptImageRequest.ProtoReflect.Descriptor instead.
+func (*AdoptImageRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *AdoptImageRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *AdoptImageRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AdoptImageRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
 type SteerRolloutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False if the request had no effect because it was already satisfied.
@@ -2705,7 +2766,7 @@ type SteerRolloutResponse struct {
 
 func (x *SteerRolloutResponse) Reset() {
 	*x = SteerRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2778,7 @@ func (x *SteerRolloutResponse) String() string {
 func (*SteerRolloutResponse) ProtoMessage() {}
 
 func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[36]
+	mi := &file_provisionr_v1_services_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2791,7 @@ func (x *SteerRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRolloutResponse.ProtoReflect.Descriptor instead.
 func (*SteerRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{36}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SteerRolloutResponse) GetChanged() bool {
@@ -2770,7 +2831,7 @@ type UndoRolloutRequest struct {
 
 func (x *UndoRolloutRequest) Reset() {
 	*x = UndoRolloutRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2782,7 +2843,7 @@ func (x *UndoRolloutRequest) String() string {
 func (*UndoRolloutRequest) ProtoMessage() {}
 
 func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[37]
+	mi := &file_provisionr_v1_services_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2795,7 +2856,7 @@ func (x *UndoRolloutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutRequest.ProtoReflect.Descriptor instead.
 func (*UndoRolloutRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{37}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UndoRolloutRequest) GetPool() string {
@@ -2847,7 +2908,7 @@ type UndoRolloutResponse struct {
 
 func (x *UndoRolloutResponse) Reset() {
 	*x = UndoRolloutResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2920,7 @@ func (x *UndoRolloutResponse) String() string {
 func (*UndoRolloutResponse) ProtoMessage() {}
 
 func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[38]
+	mi := &file_provisionr_v1_services_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +2933,7 @@ func (x *UndoRolloutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndoRolloutResponse.ProtoReflect.Descriptor instead.
 func (*UndoRolloutResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{38}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UndoRolloutResponse) GetTo() uint64 {
@@ -2913,7 +2974,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2925,7 +2986,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[39]
+	mi := &file_provisionr_v1_services_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2938,7 +2999,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{39}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListRevisionsRequest) GetPool() string {
@@ -2965,7 +3026,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3038,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[40]
+	mi := &file_provisionr_v1_services_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3051,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{40}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -3030,7 +3091,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3103,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[41]
+	mi := &file_provisionr_v1_services_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3116,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{41}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevisionInfo) GetGeneration() uint64 {
@@ -3128,7 +3189,7 @@ type DiffRevisionsRequest struct {
 
 func (x *DiffRevisionsRequest) Reset() {
 	*x = DiffRevisionsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3201,7 @@ func (x *DiffRevisionsRequest) String() string {
 func (*DiffRevisionsRequest) ProtoMessage() {}
 
 func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[42]
+	mi := &file_provisionr_v1_services_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3214,7 @@ func (x *DiffRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{42}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DiffRevisionsRequest) GetPool() string {
@@ -3196,7 +3257,7 @@ type DiffRevisionsResponse struct {
 
 func (x *DiffRevisionsResponse) Reset() {
 	*x = DiffRevisionsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3269,7 @@ func (x *DiffRevisionsResponse) String() string {
 func (*DiffRevisionsResponse) ProtoMessage() {}
 
 func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[43]
+	mi := &file_provisionr_v1_services_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3282,7 @@ func (x *DiffRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*DiffRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{43}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DiffRevisionsResponse) GetFrom() uint64 {
@@ -3264,7 +3325,7 @@ type UpgradeAgentsRequest struct {
 
 func (x *UpgradeAgentsRequest) Reset() {
 	*x = UpgradeAgentsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3276,7 +3337,7 @@ func (x *UpgradeAgentsRequest) String() string {
 func (*UpgradeAgentsRequest) ProtoMessage() {}
 
 func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[44]
+	mi := &file_provisionr_v1_services_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3289,7 +3350,7 @@ func (x *UpgradeAgentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{44}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpgradeAgentsRequest) GetSelector() string {
@@ -3321,7 +3382,7 @@ type UpgradeAgentsResponse struct {
 
 func (x *UpgradeAgentsResponse) Reset() {
 	*x = UpgradeAgentsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3394,7 @@ func (x *UpgradeAgentsResponse) String() string {
 func (*UpgradeAgentsResponse) ProtoMessage() {}
 
 func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[45]
+	mi := &file_provisionr_v1_services_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3407,7 @@ func (x *UpgradeAgentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeAgentsResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeAgentsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{45}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UpgradeAgentsResponse) GetMachine() string {
@@ -3388,7 +3449,7 @@ type RebootMachineRequest struct {
 
 func (x *RebootMachineRequest) Reset() {
 	*x = RebootMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3461,7 @@ func (x *RebootMachineRequest) String() string {
 func (*RebootMachineRequest) ProtoMessage() {}
 
 func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[46]
+	mi := &file_provisionr_v1_services_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3474,7 @@ func (x *RebootMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebootMachineRequest.ProtoReflect.Descriptor instead.
 func (*RebootMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{46}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RebootMachineRequest) GetName() string {
@@ -3450,7 +3511,7 @@ type ReplaceMachineRequest struct {
 
 func (x *ReplaceMachineRequest) Reset() {
 	*x = ReplaceMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3462,7 +3523,7 @@ func (x *ReplaceMachineRequest) String() string {
 func (*ReplaceMachineRequest) ProtoMessage() {}
 
 func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[47]
+	mi := &file_provisionr_v1_services_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +3536,7 @@ func (x *ReplaceMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachineRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{47}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReplaceMachineRequest) GetName() string {
@@ -3518,7 +3579,7 @@ type RemoveMachineRequest struct {
 
 func (x *RemoveMachineRequest) Reset() {
 	*x = RemoveMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3591,7 @@ func (x *RemoveMachineRequest) String() string {
 func (*RemoveMachineRequest) ProtoMessage() {}
 
 func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[48]
+	mi := &file_provisionr_v1_services_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3604,7 @@ func (x *RemoveMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{48}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveMachineRequest) GetName() string {
@@ -3581,7 +3642,7 @@ type RemoveMachineResponse struct {
 
 func (x *RemoveMachineResponse) Reset() {
 	*x = RemoveMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3654,7 @@ func (x *RemoveMachineResponse) String() string {
 func (*RemoveMachineResponse) ProtoMessage() {}
 
 func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[49]
+	mi := &file_provisionr_v1_services_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3667,7 @@ func (x *RemoveMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachineResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{49}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveMachineResponse) GetLosses() []string {
@@ -3650,7 +3711,7 @@ type AdoptMachineRequest struct {
 
 func (x *AdoptMachineRequest) Reset() {
 	*x = AdoptMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3723,7 @@ func (x *AdoptMachineRequest) String() string {
 func (*AdoptMachineRequest) ProtoMessage() {}
 
 func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[50]
+	mi := &file_provisionr_v1_services_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3736,7 @@ func (x *AdoptMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineRequest.ProtoReflect.Descriptor instead.
 func (*AdoptMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{50}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AdoptMachineRequest) GetName() string {
@@ -3710,7 +3771,7 @@ type AdoptMachineResponse struct {
 
 func (x *AdoptMachineResponse) Reset() {
 	*x = AdoptMachineResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3783,7 @@ func (x *AdoptMachineResponse) String() string {
 func (*AdoptMachineResponse) ProtoMessage() {}
 
 func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[51]
+	mi := &file_provisionr_v1_services_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3796,7 @@ func (x *AdoptMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachineResponse.ProtoReflect.Descriptor instead.
 func (*AdoptMachineResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{51}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AdoptMachineResponse) GetCommand() string {
@@ -3777,7 +3838,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3850,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[52]
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3863,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{52}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -3887,7 +3948,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +3960,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +3973,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -3946,7 +4007,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4019,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4032,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -3998,7 +4059,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4010,7 +4071,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4023,7 +4084,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -4054,7 +4115,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4066,7 +4127,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4079,7 +4140,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4134,7 +4195,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4207,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4220,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4192,7 +4253,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4265,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4278,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -4265,7 +4326,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4338,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4351,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4392,7 +4453,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4465,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4478,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -4482,7 +4543,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4555,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4568,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -4564,7 +4625,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4576,7 +4637,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4589,7 +4650,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4615,7 +4676,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4688,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4701,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4659,7 +4720,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4671,7 +4732,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4684,7 +4745,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4705,7 +4766,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4778,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4791,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -4757,7 +4818,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +4830,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +4843,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -4818,7 +4879,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4830,7 +4891,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4843,7 +4904,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -4905,7 +4966,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +4978,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +4991,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -4958,7 +5019,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5031,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5044,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -5016,7 +5077,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5028,7 +5089,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5041,7 +5102,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -5061,7 +5122,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5073,7 +5134,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5086,7 +5147,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5115,7 +5176,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5188,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5201,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -5177,7 +5238,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5189,7 +5250,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5202,7 +5263,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -5233,13 +5294,14 @@ type AuditEntry struct {
 	Slot       string                 `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	ProviderId string                 `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
 	// The provider's state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number and
-	// size.
+	// size. For a firewall group, the rule.
 	State   string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	// The recorded phase. Unset if there is no record.
 	Phase Phase `protobuf:"varint,6,opt,name=phase,proto3,enum=provisionr.v1.Phase" json:"phase,omitempty"`
 	// One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch
-	// during launch or deletion) or kept (a kept disk).
+	// during launch or deletion), kept (a kept disk) or altered (a rule that a pool's firewall group has or lacks, unlike its
+	// manifest).
 	Verdict       string `protobuf:"bytes,7,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5247,7 +5309,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5321,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5334,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -5343,7 +5405,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5417,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5430,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -5425,7 +5487,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5499,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5512,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -5486,7 +5548,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5560,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5573,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -5547,7 +5609,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5559,7 +5621,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5572,7 +5634,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -5597,17 +5659,19 @@ func (x *ListProvidersResponse) GetNextPageToken() string {
 }
 
 type DeleteInfraRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
+	Abandon       bool `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5683,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5696,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -5656,6 +5720,13 @@ func (x *DeleteInfraRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *DeleteInfraRequest) GetAbandon() bool {
+	if x != nil {
+		return x.Abandon
+	}
+	return false
+}
+
 type GetObjectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5666,7 +5737,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5749,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5762,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -5720,7 +5791,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5732,7 +5803,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5745,7 +5816,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -5782,7 +5853,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +5865,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5878,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -5850,7 +5921,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5862,7 +5933,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5875,7 +5946,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -5932,7 +6003,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5944,7 +6015,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5957,7 +6028,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -5995,7 +6066,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6078,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6091,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Record) GetName() string {
@@ -6070,7 +6141,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6082,7 +6153,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6095,7 +6166,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -6139,7 +6210,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6151,7 +6222,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6164,7 +6235,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -6228,7 +6299,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6240,7 +6311,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6253,7 +6324,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -6286,7 +6357,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6369,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6382,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -6331,7 +6402,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6414,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6427,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -6383,7 +6454,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6466,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6479,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -6458,7 +6529,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6470,7 +6541,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6483,7 +6554,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -6520,7 +6591,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6603,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6616,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -6580,7 +6651,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6663,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6676,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -6639,7 +6710,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6651,7 +6722,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6664,7 +6735,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -6700,7 +6771,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6712,7 +6783,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6725,7 +6796,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -6782,7 +6853,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6794,7 +6865,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6807,7 +6878,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -6846,7 +6917,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6858,7 +6929,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6871,7 +6942,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -6912,7 +6983,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6924,7 +6995,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6937,7 +7008,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -6968,7 +7039,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6980,7 +7051,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6993,7 +7064,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -7037,7 +7108,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7120,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7133,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -7109,7 +7180,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7121,7 +7192,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7134,7 +7205,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -7205,7 +7276,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7288,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7301,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -7268,7 +7339,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7280,7 +7351,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7293,7 +7364,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -7333,7 +7404,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7416,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7429,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -7379,7 +7450,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7462,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7475,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -7442,7 +7513,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7454,7 +7525,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7467,7 +7538,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -7518,7 +7589,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7530,7 +7601,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7543,7 +7614,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -7597,7 +7668,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7609,7 +7680,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7622,7 +7693,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -7693,7 +7764,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7705,7 +7776,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7718,7 +7789,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -7762,7 +7833,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7774,7 +7845,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7787,7 +7858,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -7847,7 +7918,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7859,7 +7930,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7872,7 +7943,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -7962,7 +8033,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8045,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8058,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Removed) GetKind() string {
@@ -8021,7 +8092,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8104,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8117,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -8065,7 +8136,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8077,7 +8148,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8090,7 +8161,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -8110,7 +8181,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8122,7 +8193,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8135,7 +8206,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -8155,7 +8226,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8238,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8251,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -8212,7 +8283,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8224,7 +8295,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8237,7 +8308,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -8298,7 +8369,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8310,7 +8381,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8323,7 +8394,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -8342,7 +8413,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8354,7 +8425,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8367,7 +8438,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -8395,7 +8466,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8407,7 +8478,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8420,7 +8491,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -8493,7 +8564,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8505,7 +8576,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8518,7 +8589,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -8573,7 +8644,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8585,7 +8656,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8598,7 +8669,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8618,7 +8689,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8630,7 +8701,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8643,7 +8714,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8665,7 +8736,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8677,7 +8748,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8690,7 +8761,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -8717,7 +8788,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8729,7 +8800,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8742,7 +8813,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -8760,7 +8831,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8772,7 +8843,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8785,7 +8856,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 type ListMembersResponse struct {
@@ -8797,7 +8868,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8809,7 +8880,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8822,7 +8893,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -8840,7 +8911,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8852,7 +8923,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8865,7 +8936,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 type CreateJoinTokenResponse struct {
@@ -8878,7 +8949,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8890,7 +8961,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8903,7 +8974,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -8932,7 +9003,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8944,7 +9015,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8957,7 +9028,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -8982,7 +9053,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8994,7 +9065,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9007,7 +9078,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 type SnapshotChunk struct {
@@ -9019,7 +9090,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9031,7 +9102,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9044,7 +9115,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -9062,7 +9133,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9074,7 +9145,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9087,7 +9158,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 type GetSessionResponse struct {
@@ -9107,7 +9178,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9119,7 +9190,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9132,7 +9203,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -9178,7 +9249,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9190,7 +9261,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9203,7 +9274,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 type RevokeCertificateRequest struct {
@@ -9217,7 +9288,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9229,7 +9300,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9242,7 +9313,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -9271,7 +9342,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9354,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9367,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -9325,7 +9396,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9337,7 +9408,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9350,7 +9421,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -9382,7 +9453,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9394,7 +9465,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9407,7 +9478,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -9421,7 +9492,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9433,7 +9504,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9446,7 +9517,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -9481,7 +9552,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9493,7 +9564,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9506,7 +9577,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -9555,7 +9626,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9567,7 +9638,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9580,7 +9651,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -9607,7 +9678,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9619,7 +9690,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9632,7 +9703,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -9662,7 +9733,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9674,7 +9745,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9687,7 +9758,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -9721,7 +9792,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9733,7 +9804,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9746,7 +9817,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -9772,7 +9843,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9784,7 +9855,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9797,7 +9868,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -9839,7 +9910,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9851,7 +9922,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9864,7 +9935,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -9899,7 +9970,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9911,7 +9982,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9924,7 +9995,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -9972,7 +10043,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9984,7 +10055,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9997,7 +10068,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -10025,7 +10096,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10037,7 +10108,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10050,7 +10121,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -10287,6 +10358,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12 \n" +
 	"\x06reason\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\x06reason\x12\x1d\n" +
 	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"`\n" +
+	"\x11AdoptImageRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x18\n" +
+	"\x02id\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x04R\x02id\x12\x1d\n" +
+	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"|\n" +
 	"\x14SteerRolloutResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
@@ -10510,12 +10586,13 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\tproviders\x18\x01 \x03(\v2\x17.provisionr.v1.ProviderR\tproviders\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"[\n" +
+	"\x10_next_page_token\"u\n" +
 	"\x12DeleteInfraRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"d\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x18\n" +
+	"\aabandon\x18\x04 \x01(\bR\aabandon\"d\n" +
 	"\x10GetObjectRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x82\x01\n" +
@@ -10860,7 +10937,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"VerifyPool\x12 .provisionr.v1.VerifyPoolRequest\x1a!.provisionr.v1.ListProofsResponse\"&\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/pools/{pool}:verify\x12\x7f\n" +
 	"\rMeasureClocks\x12#.provisionr.v1.MeasureClocksRequest\x1a$.provisionr.v1.MeasureClocksResponse\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/clocks\x12e\n" +
-	"\tListReach\x12\x1f.provisionr.v1.ListReachRequest\x1a .provisionr.v1.ListReachResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/reach2\xbe\b\n" +
+	"\tListReach\x12\x1f.provisionr.v1.ListReachRequest\x1a .provisionr.v1.ListReachResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/reach2\xc3\t\n" +
 	"\x0eRolloutService\x12q\n" +
 	"\fListRollouts\x12\".provisionr.v1.ListRolloutsRequest\x1a#.provisionr.v1.ListRolloutsResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/rollouts\x12m\n" +
 	"\n" +
@@ -10868,7 +10945,9 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\fPauseRollout\x12\".provisionr.v1.PauseRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"A\xa8\xed\x18\x02\x82\xd3\xe4\x93\x027:\x01*Z\x17:\x01*\"\x12/v1/rollouts:pause\"\x19/v1/rollouts/{pool}:pause\x12\x9e\x01\n" +
 	"\rResumeRollout\x12#.provisionr.v1.ResumeRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"C\xa8\xed\x18\x02\x82\xd3\xe4\x93\x029:\x01*Z\x18:\x01*\"\x13/v1/rollouts:resume\"\x1a/v1/rollouts/{pool}:resume\x12\x81\x01\n" +
 	"\fAbortRollout\x12\".provisionr.v1.AbortRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"(\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/rollouts/{pool}:abort\x12}\n" +
-	"\vUndoRollout\x12!.provisionr.v1.UndoRolloutRequest\x1a\".provisionr.v1.UndoRolloutResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/rollouts/{pool}:undo\x12\x85\x01\n" +
+	"\vUndoRollout\x12!.provisionr.v1.UndoRolloutRequest\x1a\".provisionr.v1.UndoRolloutResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/rollouts/{pool}:undo\x12\x82\x01\n" +
+	"\n" +
+	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x85\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\")\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x80\x01\n" +
 	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xe1\f\n" +
 	"\x0eMachineService\x12q\n" +
@@ -10980,7 +11059,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 153)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 154)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
 	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
@@ -11019,308 +11098,309 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*PauseRolloutRequest)(nil),        // 34: provisionr.v1.PauseRolloutRequest
 	(*ResumeRolloutRequest)(nil),       // 35: provisionr.v1.ResumeRolloutRequest
 	(*AbortRolloutRequest)(nil),        // 36: provisionr.v1.AbortRolloutRequest
-	(*SteerRolloutResponse)(nil),       // 37: provisionr.v1.SteerRolloutResponse
-	(*UndoRolloutRequest)(nil),         // 38: provisionr.v1.UndoRolloutRequest
-	(*UndoRolloutResponse)(nil),        // 39: provisionr.v1.UndoRolloutResponse
-	(*ListRevisionsRequest)(nil),       // 40: provisionr.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 41: provisionr.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 42: provisionr.v1.RevisionInfo
-	(*DiffRevisionsRequest)(nil),       // 43: provisionr.v1.DiffRevisionsRequest
-	(*DiffRevisionsResponse)(nil),      // 44: provisionr.v1.DiffRevisionsResponse
-	(*UpgradeAgentsRequest)(nil),       // 45: provisionr.v1.UpgradeAgentsRequest
-	(*UpgradeAgentsResponse)(nil),      // 46: provisionr.v1.UpgradeAgentsResponse
-	(*RebootMachineRequest)(nil),       // 47: provisionr.v1.RebootMachineRequest
-	(*ReplaceMachineRequest)(nil),      // 48: provisionr.v1.ReplaceMachineRequest
-	(*RemoveMachineRequest)(nil),       // 49: provisionr.v1.RemoveMachineRequest
-	(*RemoveMachineResponse)(nil),      // 50: provisionr.v1.RemoveMachineResponse
-	(*AdoptMachineRequest)(nil),        // 51: provisionr.v1.AdoptMachineRequest
-	(*AdoptMachineResponse)(nil),       // 52: provisionr.v1.AdoptMachineResponse
-	(*ListMachinesRequest)(nil),        // 53: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 54: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 55: provisionr.v1.GetMachineRequest
-	(*ListResourcesResponse)(nil),      // 56: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 57: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 58: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 59: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 60: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 61: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 62: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 63: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 64: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 65: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 66: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 67: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 68: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 69: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 70: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 71: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 72: provisionr.v1.AuditProviderResponse
-	(*LoseProviderRequest)(nil),        // 73: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 74: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 75: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 76: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 77: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 78: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 79: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 80: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 81: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 82: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 83: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 84: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 85: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 86: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 87: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 88: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 89: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 90: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 91: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 92: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 93: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 94: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 95: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 96: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 97: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 98: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 99: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 100: provisionr.v1.DeleteWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 101: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 102: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 103: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 104: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 105: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowFilesRequest)(nil),    // 106: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 107: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 108: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 109: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 110: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 111: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 112: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 113: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 114: provisionr.v1.Removed
-	(*ExportAuditTrailRequest)(nil),    // 115: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 116: provisionr.v1.AuditChunk
-	(*SetLogLevelRequest)(nil),         // 117: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 118: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 119: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 120: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 121: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 122: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 123: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 124: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 125: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 126: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 127: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 128: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 129: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 130: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 131: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 132: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 133: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 134: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 135: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 136: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 137: provisionr.v1.EndSessionRequest
-	(*RevokeCertificateRequest)(nil),   // 138: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 139: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 140: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 141: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 142: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 143: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 144: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 145: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 146: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 147: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 148: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 149: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 150: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 151: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 152: provisionr.v1.CreateTokenResponse
-	nil,                                // 153: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	(*Object)(nil),                     // 154: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 155: google.protobuf.Duration
-	(*Version)(nil),                    // 156: provisionr.v1.Version
-	(*Machine)(nil),                    // 157: provisionr.v1.Machine
-	(Consistency)(0),                   // 158: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 159: provisionr.v1.Pool
-	(*Proof)(nil),                      // 160: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 161: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 162: provisionr.v1.Caller
-	(*Undo)(nil),                       // 163: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 164: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 165: provisionr.v1.Failure
-	(Phase)(0),                         // 166: provisionr.v1.Phase
-	(*Zone)(nil),                       // 167: provisionr.v1.Zone
-	(*Network)(nil),                    // 168: provisionr.v1.Network
-	(*Provider)(nil),                   // 169: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 170: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 171: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 172: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 173: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 174: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 175: provisionr.v1.WorkflowRun
-	(*CollectedFile)(nil),              // 176: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 177: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 178: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 179: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 180: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 181: provisionr.v1.Grant
-	(*User)(nil),                       // 182: provisionr.v1.User
-	(*Token)(nil),                      // 183: provisionr.v1.Token
-	(Role)(0),                          // 184: provisionr.v1.Role
+	(*AdoptImageRequest)(nil),          // 37: provisionr.v1.AdoptImageRequest
+	(*SteerRolloutResponse)(nil),       // 38: provisionr.v1.SteerRolloutResponse
+	(*UndoRolloutRequest)(nil),         // 39: provisionr.v1.UndoRolloutRequest
+	(*UndoRolloutResponse)(nil),        // 40: provisionr.v1.UndoRolloutResponse
+	(*ListRevisionsRequest)(nil),       // 41: provisionr.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 42: provisionr.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 43: provisionr.v1.RevisionInfo
+	(*DiffRevisionsRequest)(nil),       // 44: provisionr.v1.DiffRevisionsRequest
+	(*DiffRevisionsResponse)(nil),      // 45: provisionr.v1.DiffRevisionsResponse
+	(*UpgradeAgentsRequest)(nil),       // 46: provisionr.v1.UpgradeAgentsRequest
+	(*UpgradeAgentsResponse)(nil),      // 47: provisionr.v1.UpgradeAgentsResponse
+	(*RebootMachineRequest)(nil),       // 48: provisionr.v1.RebootMachineRequest
+	(*ReplaceMachineRequest)(nil),      // 49: provisionr.v1.ReplaceMachineRequest
+	(*RemoveMachineRequest)(nil),       // 50: provisionr.v1.RemoveMachineRequest
+	(*RemoveMachineResponse)(nil),      // 51: provisionr.v1.RemoveMachineResponse
+	(*AdoptMachineRequest)(nil),        // 52: provisionr.v1.AdoptMachineRequest
+	(*AdoptMachineResponse)(nil),       // 53: provisionr.v1.AdoptMachineResponse
+	(*ListMachinesRequest)(nil),        // 54: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 55: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 56: provisionr.v1.GetMachineRequest
+	(*ListResourcesResponse)(nil),      // 57: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 58: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 59: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 60: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 61: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 62: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 63: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 64: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 65: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 66: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 67: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 68: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 69: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 70: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 71: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 72: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 73: provisionr.v1.AuditProviderResponse
+	(*LoseProviderRequest)(nil),        // 74: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 75: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 76: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 77: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 78: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 79: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 80: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 81: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 82: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 83: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 84: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 85: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 86: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 87: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 88: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 89: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 90: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 91: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 92: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 93: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 94: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 95: provisionr.v1.SecretInfo
+	(*PutSecretRequest)(nil),           // 96: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 97: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 98: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 99: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 100: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 101: provisionr.v1.DeleteWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 102: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 103: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 104: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 105: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 106: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowFilesRequest)(nil),    // 107: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 108: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 109: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 110: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 111: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 112: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 113: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 114: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 115: provisionr.v1.Removed
+	(*ExportAuditTrailRequest)(nil),    // 116: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 117: provisionr.v1.AuditChunk
+	(*SetLogLevelRequest)(nil),         // 118: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 119: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 120: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 121: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 122: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 123: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 124: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 125: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 126: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 127: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 128: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 129: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 130: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 131: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 132: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 133: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 134: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 135: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 136: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 137: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 138: provisionr.v1.EndSessionRequest
+	(*RevokeCertificateRequest)(nil),   // 139: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 140: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 141: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 142: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 143: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 144: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 145: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 146: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 147: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 148: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 149: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 150: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 151: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 152: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 153: provisionr.v1.CreateTokenResponse
+	nil,                                // 154: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	(*Object)(nil),                     // 155: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 156: google.protobuf.Duration
+	(*Version)(nil),                    // 157: provisionr.v1.Version
+	(*Machine)(nil),                    // 158: provisionr.v1.Machine
+	(Consistency)(0),                   // 159: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 160: provisionr.v1.Pool
+	(*Proof)(nil),                      // 161: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 162: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 163: provisionr.v1.Caller
+	(*Undo)(nil),                       // 164: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 165: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 166: provisionr.v1.Failure
+	(Phase)(0),                         // 167: provisionr.v1.Phase
+	(*Zone)(nil),                       // 168: provisionr.v1.Zone
+	(*Network)(nil),                    // 169: provisionr.v1.Network
+	(*Provider)(nil),                   // 170: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 171: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 172: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 173: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 174: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 175: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 176: provisionr.v1.WorkflowRun
+	(*CollectedFile)(nil),              // 177: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 178: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 179: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 180: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 181: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 182: provisionr.v1.Grant
+	(*User)(nil),                       // 183: provisionr.v1.User
+	(*Token)(nil),                      // 184: provisionr.v1.Token
+	(Role)(0),                          // 185: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	154, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	155, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	155, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	156, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	156, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	157, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	154, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	155, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
 	8,   // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	156, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	157, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
 	9,   // 9: provisionr.v1.Change.fields:type_name -> provisionr.v1.FieldChange
-	154, // 10: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	155, // 11: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	155, // 10: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	156, // 11: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
 	8,   // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	156, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	157, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	157, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	158, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	14,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	155, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	155, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	158, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	156, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	159, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	17,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	156, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	158, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	155, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	159, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	156, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	158, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	155, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	156, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	157, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	159, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	160, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	157, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	159, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	157, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	30,  // 28: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	158, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	155, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	160, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	157, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	156, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	158, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	159, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	161, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	158, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	157, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	159, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	30,  // 35: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	156, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	158, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	161, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	162, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	157, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	159, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	162, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	163, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	32,  // 40: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	33,  // 41: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	156, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	161, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	157, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	162, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
 	31,  // 44: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	163, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	164, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	164, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	165, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
 	0,   // 47: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	164, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	161, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	161, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	165, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	156, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	165, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	162, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	162, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	166, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	157, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
 	8,   // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	156, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	158, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	42,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	156, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	161, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	162, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	163, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	158, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	157, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	159, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	43,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	157, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	162, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	163, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	164, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	159, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	9,   // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	156, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	155, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	156, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	157, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	158, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	155, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	157, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	156, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	158, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	57,  // 72: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	161, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	155, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	62,  // 75: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	157, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	156, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	157, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	158, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	159, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	156, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	158, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	157, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	159, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	58,  // 72: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	162, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	156, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	63,  // 75: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
 	32,  // 76: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	156, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	161, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	158, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	68,  // 80: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	156, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	161, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	75,  // 83: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	156, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	156, // 85: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	166, // 86: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	158, // 87: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	167, // 88: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	156, // 89: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	168, // 90: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	156, // 91: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	169, // 92: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	156, // 93: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	158, // 94: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	170, // 95: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	158, // 96: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	86,  // 97: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	156, // 98: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	171, // 99: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	156, // 100: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	158, // 101: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	172, // 102: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	156, // 103: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	158, // 104: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	94,  // 105: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	156, // 106: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	173, // 107: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	158, // 108: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	99,  // 109: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	156, // 110: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	174, // 111: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	161, // 112: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	153, // 113: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	175, // 114: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	158, // 115: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	175, // 116: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	156, // 117: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	155, // 118: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	158, // 119: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	176, // 120: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	177, // 121: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	156, // 122: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	154, // 123: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	114, // 124: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	156, // 125: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	161, // 126: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	161, // 127: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	161, // 128: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	178, // 129: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	158, // 130: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	179, // 131: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	156, // 132: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	162, // 133: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	123, // 134: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	161, // 135: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	161, // 136: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	155, // 137: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	161, // 138: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	180, // 139: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	161, // 140: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	162, // 141: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	181, // 142: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	161, // 143: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	155, // 144: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	161, // 145: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	182, // 146: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	155, // 147: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	183, // 148: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	184, // 149: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	155, // 150: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	183, // 151: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	157, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	162, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	159, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	69,  // 80: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	157, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	162, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	76,  // 83: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	157, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	157, // 85: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	167, // 86: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	159, // 87: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	168, // 88: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	157, // 89: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	169, // 90: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	157, // 91: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	170, // 92: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	157, // 93: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	159, // 94: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	171, // 95: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	159, // 96: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	87,  // 97: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	157, // 98: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	172, // 99: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	157, // 100: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	159, // 101: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	173, // 102: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	157, // 103: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	159, // 104: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	95,  // 105: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	157, // 106: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	174, // 107: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	159, // 108: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	100, // 109: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	157, // 110: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	175, // 111: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	162, // 112: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	154, // 113: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	176, // 114: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	159, // 115: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	176, // 116: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	157, // 117: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	156, // 118: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	159, // 119: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 120: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	178, // 121: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	157, // 122: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	155, // 123: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	115, // 124: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	157, // 125: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	162, // 126: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	162, // 127: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	162, // 128: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	179, // 129: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	159, // 130: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	180, // 131: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	157, // 132: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	163, // 133: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	124, // 134: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	162, // 135: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	162, // 136: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	156, // 137: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	162, // 138: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	181, // 139: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	162, // 140: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	163, // 141: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	182, // 142: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	162, // 143: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	156, // 144: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	162, // 145: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	183, // 146: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	156, // 147: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	184, // 148: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	185, // 149: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	156, // 150: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	184, // 151: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
 	5,   // 152: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
 	10,  // 153: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
 	1,   // 154: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
@@ -11337,168 +11417,170 @@ var file_provisionr_v1_services_proto_depIdxs = []int32{
 	34,  // 165: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
 	35,  // 166: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
 	36,  // 167: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	38,  // 168: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	40,  // 169: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	43,  // 170: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	53,  // 171: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	55,  // 172: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 173: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	58,  // 174: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	59,  // 175: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	51,  // 176: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	45,  // 177: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	47,  // 178: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	48,  // 179: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	49,  // 180: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	55,  // 181: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 182: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	64,  // 183: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	76,  // 184: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	76,  // 185: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	76,  // 186: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 187: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	81,  // 188: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	81,  // 189: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 190: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	71,  // 191: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	73,  // 192: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	84,  // 193: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	82,  // 194: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	83,  // 195: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	66,  // 196: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	69,  // 197: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	70,  // 198: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	76,  // 199: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	88,  // 200: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	90,  // 201: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	80,  // 202: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	92,  // 203: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	95,  // 204: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	96,  // 205: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	97,  // 206: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	81,  // 207: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	100, // 208: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	101, // 209: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	103, // 210: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	105, // 211: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	106, // 212: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	108, // 213: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	109, // 214: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	110, // 215: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	110, // 216: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	112, // 217: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	121, // 218: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	128, // 219: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	130, // 220: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	132, // 221: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	124, // 222: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	126, // 223: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	133, // 224: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	134, // 225: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	117, // 226: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	119, // 227: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	115, // 228: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	143, // 229: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	145, // 230: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	146, // 231: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	138, // 232: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	139, // 233: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	141, // 234: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	148, // 235: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	150, // 236: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	151, // 237: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	135, // 238: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	137, // 239: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	7,   // 240: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	11,  // 241: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 242: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	19,  // 243: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	159, // 244: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	23,  // 245: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	23,  // 246: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	26,  // 247: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	26,  // 248: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	13,  // 249: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	16,  // 250: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	28,  // 251: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	30,  // 252: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	37,  // 253: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	37,  // 254: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	37,  // 255: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 256: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	41,  // 257: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	44,  // 258: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	54,  // 259: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	157, // 260: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	56,  // 261: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	23,  // 262: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	60,  // 263: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	52,  // 264: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	46,  // 265: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	23,  // 266: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	37,  // 267: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	50,  // 268: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	61,  // 269: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	63,  // 270: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	65,  // 271: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	77,  // 272: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	78,  // 273: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	79,  // 274: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	167, // 275: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	168, // 276: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	169, // 277: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	23,  // 278: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	72,  // 279: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	74,  // 280: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	85,  // 281: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	23,  // 282: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	23,  // 283: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	67,  // 284: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	23,  // 285: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	23,  // 286: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	87,  // 287: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	89,  // 288: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	91,  // 289: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	23,  // 290: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	93,  // 291: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	23,  // 292: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	23,  // 293: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	98,  // 294: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	174, // 295: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	23,  // 296: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	102, // 297: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	104, // 298: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	175, // 299: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	107, // 300: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	175, // 301: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	175, // 302: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	111, // 303: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	177, // 304: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	113, // 305: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	122, // 306: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	129, // 307: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	131, // 308: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	23,  // 309: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	125, // 310: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	127, // 311: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	134, // 312: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	23,  // 313: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	118, // 314: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	120, // 315: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	116, // 316: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	144, // 317: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	23,  // 318: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	147, // 319: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	23,  // 320: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	140, // 321: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	142, // 322: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	149, // 323: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	152, // 324: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	23,  // 325: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	136, // 326: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	23,  // 327: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	240, // [240:328] is the sub-list for method output_type
-	152, // [152:240] is the sub-list for method input_type
+	39,  // 168: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	37,  // 169: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	41,  // 170: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	44,  // 171: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	54,  // 172: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	56,  // 173: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	56,  // 174: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	59,  // 175: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	60,  // 176: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	52,  // 177: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	46,  // 178: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	48,  // 179: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	49,  // 180: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	50,  // 181: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	56,  // 182: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	56,  // 183: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	65,  // 184: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	77,  // 185: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	77,  // 186: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	77,  // 187: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	82,  // 188: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	82,  // 189: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	82,  // 190: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	81,  // 191: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	72,  // 192: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	74,  // 193: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	85,  // 194: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	83,  // 195: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	84,  // 196: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	67,  // 197: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	70,  // 198: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	71,  // 199: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	77,  // 200: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	89,  // 201: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	91,  // 202: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	81,  // 203: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	93,  // 204: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	96,  // 205: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	97,  // 206: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	98,  // 207: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	82,  // 208: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	101, // 209: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	102, // 210: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	104, // 211: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	106, // 212: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	107, // 213: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	109, // 214: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	110, // 215: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	111, // 216: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	111, // 217: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	113, // 218: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	122, // 219: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	129, // 220: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	131, // 221: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	133, // 222: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	125, // 223: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	127, // 224: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	134, // 225: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	135, // 226: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	118, // 227: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	120, // 228: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	116, // 229: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	144, // 230: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	146, // 231: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	147, // 232: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	139, // 233: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	140, // 234: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	142, // 235: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	149, // 236: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	151, // 237: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	152, // 238: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	136, // 239: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	138, // 240: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	7,   // 241: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	11,  // 242: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 243: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	19,  // 244: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	160, // 245: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	23,  // 246: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 247: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	26,  // 248: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	26,  // 249: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	13,  // 250: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	16,  // 251: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	28,  // 252: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	30,  // 253: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	38,  // 254: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 255: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 256: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	40,  // 257: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	38,  // 258: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	42,  // 259: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	45,  // 260: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	55,  // 261: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	158, // 262: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	57,  // 263: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	23,  // 264: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	61,  // 265: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	53,  // 266: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	47,  // 267: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	23,  // 268: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	38,  // 269: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	51,  // 270: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	62,  // 271: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	64,  // 272: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	66,  // 273: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	78,  // 274: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	79,  // 275: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	80,  // 276: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	168, // 277: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	169, // 278: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	170, // 279: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	23,  // 280: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	73,  // 281: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	75,  // 282: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	86,  // 283: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	23,  // 284: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	23,  // 285: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	68,  // 286: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	23,  // 287: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	23,  // 288: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	88,  // 289: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	90,  // 290: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	92,  // 291: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	23,  // 292: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	94,  // 293: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	23,  // 294: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	23,  // 295: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	99,  // 296: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	175, // 297: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	23,  // 298: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	103, // 299: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	105, // 300: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	176, // 301: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	108, // 302: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	176, // 303: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	176, // 304: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	112, // 305: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	178, // 306: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	114, // 307: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	123, // 308: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	130, // 309: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	132, // 310: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	23,  // 311: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	126, // 312: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	128, // 313: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	135, // 314: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	23,  // 315: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	119, // 316: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	121, // 317: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	117, // 318: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	145, // 319: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	23,  // 320: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	148, // 321: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	23,  // 322: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	141, // 323: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	143, // 324: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	150, // 325: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	153, // 326: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	23,  // 327: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	137, // 328: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	23,  // 329: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	241, // [241:330] is the sub-list for method output_type
+	152, // [152:241] is the sub-list for method input_type
 	152, // [152:152] is the sub-list for extension type_name
 	152, // [152:152] is the sub-list for extension extendee
 	0,   // [0:152] is the sub-list for field type_name
@@ -11522,38 +11604,38 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_workflow_proto_init()
 	file_provisionr_v1_services_proto_msgTypes[18].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[27].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[53].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[59].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[54].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[60].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[76].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[77].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[78].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[84].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[88].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[92].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[97].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[110].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[112].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[79].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[89].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[93].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[98].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[104].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[111].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[113].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[143].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[148].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[144].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[149].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   153,
+			NumMessages:   154,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

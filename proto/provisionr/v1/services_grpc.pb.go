@@ -597,6 +597,7 @@ const (
 	RolloutService_ResumeRollout_FullMethodName = "/provisionr.v1.RolloutService/ResumeRollout"
 	RolloutService_AbortRollout_FullMethodName  = "/provisionr.v1.RolloutService/AbortRollout"
 	RolloutService_UndoRollout_FullMethodName   = "/provisionr.v1.RolloutService/UndoRollout"
+	RolloutService_AdoptImage_FullMethodName    = "/provisionr.v1.RolloutService/AdoptImage"
 	RolloutService_ListRevisions_FullMethodName = "/provisionr.v1.RolloutService/ListRevisions"
 	RolloutService_DiffRevisions_FullMethodName = "/provisionr.v1.RolloutService/DiffRevisions"
 )
@@ -619,6 +620,8 @@ type RolloutServiceClient interface {
 	AbortRollout(ctx context.Context, in *AbortRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(ctx context.Context, in *UndoRolloutRequest, opts ...grpc.CallOption) (*UndoRolloutResponse, error)
+	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+	AdoptImage(ctx context.Context, in *AdoptImageRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
 	// DiffRevisions returns the fields that differ between two generations of a pool.
@@ -693,6 +696,16 @@ func (c *rolloutServiceClient) UndoRollout(ctx context.Context, in *UndoRolloutR
 	return out, nil
 }
 
+func (c *rolloutServiceClient) AdoptImage(ctx context.Context, in *AdoptImageRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SteerRolloutResponse)
+	err := c.cc.Invoke(ctx, RolloutService_AdoptImage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *rolloutServiceClient) ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListRevisionsResponse)
@@ -731,6 +744,8 @@ type RolloutServiceServer interface {
 	AbortRollout(context.Context, *AbortRolloutRequest) (*SteerRolloutResponse, error)
 	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(context.Context, *UndoRolloutRequest) (*UndoRolloutResponse, error)
+	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+	AdoptImage(context.Context, *AdoptImageRequest) (*SteerRolloutResponse, error)
 	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
 	// DiffRevisions returns the fields that differ between two generations of a pool.
@@ -762,6 +777,9 @@ func (UnimplementedRolloutServiceServer) AbortRollout(context.Context, *AbortRol
 }
 func (UnimplementedRolloutServiceServer) UndoRollout(context.Context, *UndoRolloutRequest) (*UndoRolloutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndoRollout not implemented")
+}
+func (UnimplementedRolloutServiceServer) AdoptImage(context.Context, *AdoptImageRequest) (*SteerRolloutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdoptImage not implemented")
 }
 func (UnimplementedRolloutServiceServer) ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRevisions not implemented")
@@ -898,6 +916,24 @@ func _RolloutService_UndoRollout_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _RolloutService_AdoptImage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdoptImageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RolloutServiceServer).AdoptImage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RolloutService_AdoptImage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RolloutServiceServer).AdoptImage(ctx, req.(*AdoptImageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _RolloutService_ListRevisions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListRevisionsRequest)
 	if err := dec(in); err != nil {
@@ -964,6 +1000,10 @@ var RolloutService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UndoRollout",
 			Handler:    _RolloutService_UndoRollout_Handler,
+		},
+		{
+			MethodName: "AdoptImage",
+			Handler:    _RolloutService_AdoptImage_Handler,
 		},
 		{
 			MethodName: "ListRevisions",

@@ -203,6 +203,8 @@ type Command struct {
 	//	*Command_RecordJobs
 	//	*Command_Autoscale
 	//	*Command_ExpirePool
+	//	*Command_RecordAccount
+	//	*Command_PinImage
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -672,6 +674,24 @@ func (x *Command) GetExpirePool() *ExpirePool {
 	return nil
 }
 
+func (x *Command) GetRecordAccount() *RecordAccount {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordAccount); ok {
+			return x.RecordAccount
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPinImage() *PinImage {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PinImage); ok {
+			return x.PinImage
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -878,6 +898,14 @@ type Command_ExpirePool struct {
 	ExpirePool *ExpirePool `protobuf:"bytes,72,opt,name=expire_pool,json=expirePool,proto3,oneof"`
 }
 
+type Command_RecordAccount struct {
+	RecordAccount *RecordAccount `protobuf:"bytes,80,opt,name=record_account,json=recordAccount,proto3,oneof"`
+}
+
+type Command_PinImage struct {
+	PinImage *PinImage `protobuf:"bytes,81,opt,name=pin_image,json=pinImage,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -971,6 +999,10 @@ func (*Command_RecordJobs) isCommand_Kind() {}
 func (*Command_Autoscale) isCommand_Kind() {}
 
 func (*Command_ExpirePool) isCommand_Kind() {}
+
+func (*Command_RecordAccount) isCommand_Kind() {}
+
+func (*Command_PinImage) isCommand_Kind() {}
 
 // Precondition requires that an object exists or, with absent, that it does not.
 type Precondition struct {
@@ -1378,6 +1410,139 @@ func (x *LoseMachines) GetProvider() string {
 	return ""
 }
 
+// RecordAccount records which cloud account the leader reaches through a provider.
+type RecordAccount struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Account  string                 `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
+	// Set if the provider's machines were found there. Otherwise the recorded account stays.
+	HasMachines   bool `protobuf:"varint,3,opt,name=has_machines,json=hasMachines,proto3" json:"has_machines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordAccount) Reset() {
+	*x = RecordAccount{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordAccount) ProtoMessage() {}
+
+func (x *RecordAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordAccount.ProtoReflect.Descriptor instead.
+func (*RecordAccount) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RecordAccount) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RecordAccount) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *RecordAccount) GetHasMachines() bool {
+	if x != nil {
+		return x.HasMachines
+	}
+	return false
+}
+
+// PinImage stores the image for one selector of a pool.
+type PinImage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Image *v1.PinnedImage        `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
+	// The ID that was pinned when this was decided, or empty. The command fails if a third image has been pinned since.
+	Replaces string `protobuf:"bytes,3,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// Why that image can no longer be used, if that is the reason.
+	Gone          string `protobuf:"bytes,4,opt,name=gone,proto3" json:"gone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinImage) Reset() {
+	*x = PinImage{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinImage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinImage) ProtoMessage() {}
+
+func (x *PinImage) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinImage.ProtoReflect.Descriptor instead.
+func (*PinImage) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PinImage) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *PinImage) GetImage() *v1.PinnedImage {
+	if x != nil {
+		return x.Image
+	}
+	return nil
+}
+
+func (x *PinImage) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
+}
+
+func (x *PinImage) GetGone() string {
+	if x != nil {
+		return x.Gone
+	}
+	return ""
+}
+
 // ApplyObjects creates or updates objects atomically. An object's metadata version, if set, must be current. There is one UID per
 // object, used only if the object is new.
 type ApplyObjects struct {
@@ -1392,7 +1557,7 @@ type ApplyObjects struct {
 
 func (x *ApplyObjects) Reset() {
 	*x = ApplyObjects{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1569,7 @@ func (x *ApplyObjects) String() string {
 func (*ApplyObjects) ProtoMessage() {}
 
 func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1582,7 @@ func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjects.ProtoReflect.Descriptor instead.
 func (*ApplyObjects) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ApplyObjects) GetObjects() []*v1.Object {
@@ -1453,7 +1618,7 @@ type DeleteObject struct {
 
 func (x *DeleteObject) Reset() {
 	*x = DeleteObject{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1630,7 @@ func (x *DeleteObject) String() string {
 func (*DeleteObject) ProtoMessage() {}
 
 func (x *DeleteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1643,7 @@ func (x *DeleteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObject.ProtoReflect.Descriptor instead.
 func (*DeleteObject) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteObject) GetKind() string {
@@ -1505,7 +1670,7 @@ type ScalePool struct {
 
 func (x *ScalePool) Reset() {
 	*x = ScalePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1682,7 @@ func (x *ScalePool) String() string {
 func (*ScalePool) ProtoMessage() {}
 
 func (x *ScalePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1695,7 @@ func (x *ScalePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePool.ProtoReflect.Descriptor instead.
 func (*ScalePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScalePool) GetName() string {
@@ -1563,7 +1728,7 @@ type CreateMachine struct {
 
 func (x *CreateMachine) Reset() {
 	*x = CreateMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1740,7 @@ func (x *CreateMachine) String() string {
 func (*CreateMachine) ProtoMessage() {}
 
 func (x *CreateMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1753,7 @@ func (x *CreateMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMachine.ProtoReflect.Descriptor instead.
 func (*CreateMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CreateMachine) GetId() string {
@@ -1640,7 +1805,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1817,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1830,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HandOver) GetSlot() string {
@@ -1707,7 +1872,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1884,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1897,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -1760,7 +1925,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1937,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1950,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -1816,7 +1981,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +1993,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +2006,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -1877,7 +2042,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2054,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2067,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -1938,7 +2103,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2115,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2128,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndTurn) GetId() string {
@@ -2012,7 +2177,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2189,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2202,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -2129,7 +2294,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2306,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2319,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -2181,7 +2346,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2358,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2371,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -2227,7 +2392,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2404,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2417,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -2277,7 +2442,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2454,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2467,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -2350,7 +2515,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2527,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2540,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -2398,7 +2563,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2575,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2588,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -2461,7 +2626,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2473,7 +2638,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2486,7 +2651,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2539,7 +2704,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2716,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2729,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2643,7 +2808,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2820,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2833,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2704,7 +2869,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2881,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2894,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -2764,7 +2929,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2941,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2954,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -2834,7 +2999,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3011,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3024,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetPhase) GetId() string {
@@ -2980,7 +3145,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3157,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3170,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BindKey) GetId() string {
@@ -3046,7 +3211,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3223,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3236,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Quarantine) GetId() string {
@@ -3098,7 +3263,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3275,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3288,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -3157,7 +3322,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3334,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3347,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -3236,7 +3401,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3248,7 +3413,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3261,7 +3426,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -3292,7 +3457,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3469,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3482,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Authority) GetId() string {
@@ -3371,7 +3536,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3548,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3561,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3424,7 +3589,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3601,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3614,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3500,7 +3665,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3677,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3690,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3559,7 +3724,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3736,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3749,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3605,7 +3770,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +3782,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +3795,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3653,7 +3818,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3830,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3843,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3716,7 +3881,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3893,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3906,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -3785,7 +3950,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +3962,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +3975,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinToken) GetId() string {
@@ -3850,7 +4015,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +4027,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +4040,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -3896,7 +4061,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4073,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4086,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -3954,7 +4119,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3966,7 +4131,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3979,7 +4144,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -4003,7 +4168,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4180,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4193,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Revocation) GetId() string {
@@ -4061,7 +4226,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4238,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4251,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -4107,7 +4272,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4119,7 +4284,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4132,7 +4297,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -4159,7 +4324,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4336,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4184,7 +4349,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -4205,7 +4370,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4217,7 +4382,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4230,7 +4395,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BootStage) GetId() string {
@@ -4269,7 +4434,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4281,7 +4446,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4294,7 +4459,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4469,7 +4634,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4481,7 +4646,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4494,7 +4659,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4527,7 +4692,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4539,7 +4704,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4552,7 +4717,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4610,7 +4775,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd0\x18\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd5\x19\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4672,7 +4837,9 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"recordJobs\x12;\n" +
 	"\tautoscale\x18G \x01(\v2\x15.raftlog.v1.AutoscaleB\x04\xb0\xed\x18\x05H\x00R\tautoscale\x12?\n" +
 	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"expirePool\x12C\n" +
+	"expirePool\x12H\n" +
+	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x129\n" +
+	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x04\xb0\xed\x18\x06H\x00R\bpinImage\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
 	"\x04kind\"\x82\x01\n" +
@@ -4701,7 +4868,16 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x1c\n" +
 	"\tcompleted\x18\x04 \x01(\bR\tcompleted\"*\n" +
 	"\fLoseMachines\x12\x1a\n" +
-	"\bprovider\x18\x01 \x01(\tR\bprovider\"\x82\x01\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\"h\n" +
+	"\rRecordAccount\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x18\n" +
+	"\aaccount\x18\x02 \x01(\tR\aaccount\x12!\n" +
+	"\fhas_machines\x18\x03 \x01(\bR\vhasMachines\"\x80\x01\n" +
+	"\bPinImage\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x120\n" +
+	"\x05image\x18\x02 \x01(\v2\x1a.provisionr.v1.PinnedImageR\x05image\x12\x1a\n" +
+	"\breplaces\x18\x03 \x01(\tR\breplaces\x12\x12\n" +
+	"\x04gone\x18\x04 \x01(\tR\x04gone\"\x82\x01\n" +
 	"\fApplyObjects\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\x12\x12\n" +
 	"\x04uids\x18\x02 \x03(\tR\x04uids\x12-\n" +
@@ -4969,7 +5145,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: raftlog.v1.Entry
 	(*Request)(nil),               // 1: raftlog.v1.Request
@@ -4981,201 +5157,207 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*RemoveMember)(nil),          // 7: raftlog.v1.RemoveMember
 	(*InitializeService)(nil),     // 8: raftlog.v1.InitializeService
 	(*LoseMachines)(nil),          // 9: raftlog.v1.LoseMachines
-	(*ApplyObjects)(nil),          // 10: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),          // 11: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),             // 12: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),         // 13: raftlog.v1.CreateMachine
-	(*HandOver)(nil),              // 14: raftlog.v1.HandOver
-	(*RecordNotice)(nil),          // 15: raftlog.v1.RecordNotice
-	(*AdoptMachine)(nil),          // 16: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),     // 17: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),             // 18: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),               // 19: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),          // 20: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),        // 21: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),         // 22: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),            // 23: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),             // 24: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),            // 25: raftlog.v1.ExpirePool
-	(*StartRun)(nil),              // 26: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 27: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 28: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 29: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 30: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 31: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 32: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 33: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 34: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 35: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 36: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 37: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 38: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 39: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 40: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 41: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 42: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 43: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 44: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 45: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 46: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 47: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 48: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 49: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 50: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 51: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 52: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 53: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 54: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 55: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 56: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 57: raftlog.v1.AppliedRequest
-	nil,                           // 58: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                           // 59: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 60: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 61: provisionr.v1.Caller
-	(*v1.Version)(nil),            // 62: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),       // 63: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),            // 64: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 65: provisionr.v1.Object
-	(*v1.Member)(nil),             // 66: provisionr.v1.Member
-	(*v1.Undo)(nil),               // 67: provisionr.v1.Undo
-	(*v1.Notice)(nil),             // 68: provisionr.v1.Notice
-	(*v1.Failure)(nil),            // 69: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),        // 70: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),      // 71: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),        // 72: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 73: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 74: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 75: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 76: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 77: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 78: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 79: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 80: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 81: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 82: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 83: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 84: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),          // 85: provisionr.v1.JobStatus
+	(*RecordAccount)(nil),         // 10: raftlog.v1.RecordAccount
+	(*PinImage)(nil),              // 11: raftlog.v1.PinImage
+	(*ApplyObjects)(nil),          // 12: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),          // 13: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),             // 14: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),         // 15: raftlog.v1.CreateMachine
+	(*HandOver)(nil),              // 16: raftlog.v1.HandOver
+	(*RecordNotice)(nil),          // 17: raftlog.v1.RecordNotice
+	(*AdoptMachine)(nil),          // 18: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),     // 19: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),             // 20: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),               // 21: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),          // 22: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),        // 23: raftlog.v1.ReplaceMachine
+	(*RemoveMachine)(nil),         // 24: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),            // 25: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),             // 26: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),            // 27: raftlog.v1.ExpirePool
+	(*StartRun)(nil),              // 28: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),           // 29: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),            // 30: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),            // 31: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),              // 32: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),           // 33: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),              // 34: raftlog.v1.SetPhase
+	(*BindKey)(nil),               // 35: raftlog.v1.BindKey
+	(*Quarantine)(nil),            // 36: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),           // 37: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),         // 38: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),           // 39: raftlog.v1.RecordEvent
+	(*Authority)(nil),             // 40: raftlog.v1.Authority
+	(*PutAuthority)(nil),          // 41: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),             // 42: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),          // 43: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),            // 44: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),         // 45: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),             // 46: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),           // 47: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),             // 48: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),          // 49: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),          // 50: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),       // 51: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),            // 52: raftlog.v1.Revocation
+	(*Revoke)(nil),                // 53: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),      // 54: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),         // 55: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),             // 56: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),        // 57: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 58: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),        // 59: raftlog.v1.AppliedRequest
+	nil,                           // 60: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                           // 61: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil), // 62: google.protobuf.Timestamp
+	(*v1.Caller)(nil),             // 63: provisionr.v1.Caller
+	(*v1.Version)(nil),            // 64: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),       // 65: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),            // 66: provisionr.v1.Cluster
+	(*v1.Object)(nil),             // 67: provisionr.v1.Object
+	(*v1.Member)(nil),             // 68: provisionr.v1.Member
+	(*v1.PinnedImage)(nil),        // 69: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),               // 70: provisionr.v1.Undo
+	(*v1.Notice)(nil),             // 71: provisionr.v1.Notice
+	(*v1.Failure)(nil),            // 72: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),        // 73: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),      // 74: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),        // 75: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 76: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 77: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 78: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 79: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 80: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 81: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 82: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 83: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 84: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 85: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 86: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 87: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),          // 88: provisionr.v1.JobStatus
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	60,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	61,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	62,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	63,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
 	7,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	10,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	11,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	12,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	13,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	31,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	32,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	33,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	34,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	35,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	36,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	37,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	39,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	41,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	47,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	48,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	49,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	52,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	53,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	54,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	14,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	15,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	16,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	44,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	45,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	42,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	43,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	12,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	13,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	14,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	15,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	33,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	34,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	35,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	36,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	37,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	38,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	39,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	41,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	43,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	49,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	50,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	51,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	54,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	55,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	56,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	16,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	17,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	18,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	46,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	47,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	44,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	45,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	9,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	17,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	18,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	19,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	20,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	21,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	22,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	19,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	20,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	21,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	22,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	23,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	24,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
 	8,   // 40: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	51,  // 41: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	53,  // 41: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
 	4,   // 42: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	26,  // 43: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	28,  // 44: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	29,  // 45: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	30,  // 46: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	27,  // 47: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	23,  // 48: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	24,  // 49: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	25,  // 50: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	3,   // 51: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	62,  // 52: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	63,  // 53: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	64,  // 54: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	65,  // 55: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	66,  // 56: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	65,  // 57: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	67,  // 58: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	68,  // 59: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	60,  // 60: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	60,  // 61: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	69,  // 62: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	70,  // 63: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	58,  // 64: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	71,  // 65: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	72,  // 66: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	60,  // 67: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	73,  // 68: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	74,  // 69: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	75,  // 70: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	76,  // 71: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	77,  // 72: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	60,  // 73: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	78,  // 74: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	78,  // 75: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	60,  // 76: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	79,  // 77: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	60,  // 78: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	69,  // 79: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	69,  // 80: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	80,  // 81: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	81,  // 82: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	75,  // 83: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	82,  // 84: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	60,  // 85: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	75,  // 86: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	60,  // 87: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	38,  // 88: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	59,  // 89: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	40,  // 90: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	83,  // 91: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	84,  // 92: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	84,  // 93: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	83,  // 94: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	60,  // 95: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	60,  // 96: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	46,  // 97: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	60,  // 98: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	50,  // 99: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	56,  // 100: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	64,  // 101: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	65,  // 102: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	81,  // 103: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	38,  // 104: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	40,  // 105: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	46,  // 106: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	57,  // 107: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	50,  // 108: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	62,  // 109: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	62,  // 110: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	85,  // 111: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	112, // [112:112] is the sub-list for method output_type
-	112, // [112:112] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	28,  // 43: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	30,  // 44: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	31,  // 45: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	32,  // 46: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	29,  // 47: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	25,  // 48: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	26,  // 49: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	27,  // 50: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	10,  // 51: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	11,  // 52: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	3,   // 53: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	64,  // 54: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	65,  // 55: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	66,  // 56: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	67,  // 57: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	68,  // 58: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	69,  // 59: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	67,  // 60: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	70,  // 61: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	71,  // 62: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	62,  // 63: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	62,  // 64: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	72,  // 65: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	73,  // 66: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	60,  // 67: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	74,  // 68: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	75,  // 69: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	62,  // 70: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	76,  // 71: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	77,  // 72: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	78,  // 73: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	79,  // 74: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	80,  // 75: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	62,  // 76: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	81,  // 77: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	81,  // 78: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	62,  // 79: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	82,  // 80: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	62,  // 81: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	72,  // 82: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	72,  // 83: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	83,  // 84: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	84,  // 85: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	78,  // 86: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	85,  // 87: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	62,  // 88: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	78,  // 89: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	62,  // 90: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	40,  // 91: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	61,  // 92: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	42,  // 93: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	86,  // 94: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	87,  // 95: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	87,  // 96: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	86,  // 97: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	62,  // 98: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	62,  // 99: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	48,  // 100: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	62,  // 101: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	52,  // 102: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	58,  // 103: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	66,  // 104: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	67,  // 105: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	84,  // 106: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	40,  // 107: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	42,  // 108: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	48,  // 109: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	59,  // 110: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	52,  // 111: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	64,  // 112: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	64,  // 113: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	88,  // 114: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	115, // [115:115] is the sub-list for method output_type
+	115, // [115:115] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -5231,10 +5413,12 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordJobs)(nil),
 		(*Command_Autoscale)(nil),
 		(*Command_ExpirePool)(nil),
+		(*Command_RecordAccount)(nil),
+		(*Command_PinImage)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[26].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[55].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[57].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -5252,7 +5436,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
