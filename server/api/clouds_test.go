@@ -66,7 +66,7 @@ type fakeCloud struct {
 	err       error
 	network   error
 	cidr      string
-	lines     []string
+	firewall  provider.FirewallPlan
 	instances []provider.Instance
 	listErr   error
 	wish      *provisionrv1.Wish
@@ -121,9 +121,9 @@ func (c *fakeCloud) DeleteKeptDisk(_ context.Context, id string) error {
 }
 
 func (c *fakeCloud) EnsureFirewall(context.Context, provider.Firewall) error { return nil }
-func (c *fakeCloud) PlanFirewall(_ context.Context, f provider.Firewall) ([]string, error) {
+func (c *fakeCloud) PlanFirewall(_ context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	c.planned = f
-	return c.lines, nil
+	return c.firewall, nil
 }
 func (c *fakeCloud) Firewalls(context.Context) ([]string, error)  { return nil, nil }
 func (c *fakeCloud) DeleteFirewall(context.Context, string) error { return nil }

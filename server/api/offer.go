@@ -227,15 +227,12 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 		return
 	}
 	wanted := q.base.Firewall(q.snapshot, q.pool, network)
-	lines, err := groups.PlanFirewall(ctx, wanted)
+	plan, err := groups.PlanFirewall(ctx, wanted)
 	if err != nil {
 		q.recordProviderError(name, "firewall group", err)
 		return
 	}
-	for _, line := range lines {
-		if !strings.HasPrefix(line, "+ ") && !strings.HasPrefix(line, "- ") {
-			line = "+ " + line
-		}
+	for _, line := range plan.Lines() {
 		q.say("firewall: %s", line)
 	}
 	for _, kept := range wanted.Kept {

@@ -32,7 +32,9 @@ func twoChoices() *provisionrv1.Offer {
 
 func TestPlanTellsWhatTheProviderGives(t *testing.T) {
 	c := newCluster(t)
-	cloud := c.cloud("amazon", &fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 16384}, lines: []string{"allow tcp 22 from 0.0.0.0/0", "- allow tcp 80 from 10.0.0.0/8"}})
+	cloud := c.cloud("amazon", &fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 16384}, firewall: provider.FirewallPlan{
+		Add: []string{"allow tcp 22 from 0.0.0.0/0"}, Remove: []string{"allow tcp 80 from 10.0.0.0/8"},
+	}})
 	api := provisionrv1.NewManifestServiceClient(c.as(operator))
 	objects := []*provisionrv1.Object{poolAt("web", 3, "amazon")}
 	plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: objects})

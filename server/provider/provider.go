@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -125,8 +126,8 @@ type FirewallGroups interface {
 	// EnsureFirewall gives the pool's group exactly these rules and labels. It creates the group, and those that rules name, if
 	// needed.
 	EnsureFirewall(ctx context.Context, firewall Firewall) error
-	// PlanFirewall describes the changes that EnsureFirewall would make, one per line, such as "allow tcp 22 from 0.0.0.0/0".
-	PlanFirewall(ctx context.Context, firewall Firewall) ([]string, error)
+	// PlanFirewall returns the changes that EnsureFirewall would make.
+	PlanFirewall(ctx context.Context, firewall Firewall) (FirewallPlan, error)
 	// Firewalls returns the pools of this cluster that have a group.
 	Firewalls(ctx context.Context) ([]string, error)
 	// DeleteFirewall deletes the pool's group and the rules that refer to it. Deleting an absent group succeeds. It returns Unknown if
@@ -158,6 +159,34 @@ func (f Firewall) Pools() []string {
 	return pools
 }
 
+// Has reports whether a rule of a [FirewallPlan] is one of the firewall's.
+func (f Firewall) Has(rule string) bool {
+	return slices.ContainsFunc(f.Rules, func(r FirewallRule) bool { return r.String() == rule })
+}
+
+// FirewallPlan is the difference between a group and a [Firewall].
+type FirewallPlan struct {
+	// Add and Remove hold rules as [FirewallRule.String] writes them, or in the cloud's terms if a FirewallRule cannot express them.
+	Add, Remove []string
+	// Notes are for users, such as the groups that would be created.
+	Notes []string
+}
+
+// Differs reports whether a rule would change.
+func (p FirewallPlan) Differs() bool { return len(p.Add)+len(p.Remove) > 0 }
+
+// Lines describes the plan, with a sign before each rule.
+func (p FirewallPlan) Lines() []string {
+	lines := slices.Clone(p.Notes)
+	for _, rule := range p.Add {
+		lines = append(lines, "+ "+rule)
+	}
+	for _, rule := range p.Remove {
+		lines = append(lines, "- "+rule)
+	}
+	return lines
+}
+
 // FirewallRule allows a protocol on ports from one source.
 type FirewallRule struct {
 	// Protocol is tcp, udp, icmp, icmp6 or all.
@@ -170,13 +199,14 @@ type FirewallRule struct {
 	Pool string
 }
 
+// String gives a rule the same text however a cloud spells "all ports".
 func (r FirewallRule) String() string {
 	from := "pool " + r.Pool
 	if r.Pool == "" {
 		from = r.From.String()
 	}
 	switch {
-	case r.First == 0 && r.Last == 0:
+	case r.First == 0 && r.Last == 0, r.First <= 1 && r.Last == math.MaxUint16:
 		return fmt.Sprintf("allow %s from %s", r.Protocol, from)
 	case r.First == r.Last:
 		return fmt.Sprintf("allow %s %d from %s", r.Protocol, r.First, from)

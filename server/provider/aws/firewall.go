@@ -80,18 +80,17 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 }
 
 // PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
 	n, err := p.findNetwork(ctx, f.Network)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
 	all, err := p.allGroups(ctx, n.id)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
-	lines, err := checkRuleCount(f.Rules)
-	if err != nil {
-		return nil, err
+	if plan.Notes, err = checkRuleCount(f.Rules); err != nil {
+		return plan, err
 	}
 	groups, ids := primaryGroups(all), map[string]string{}
 	for _, pool := range f.Pools() {
@@ -99,25 +98,25 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 		ids[pool] = awssdk.ToString(group.GroupId)
 		if !ok {
 			name := groupName(p.config.ClusterID, pool)
-			lines = append(lines, "create security group "+name)
+			plan.Notes = append(plan.Notes, "create security group "+name)
 			ids[pool] = name // the name stands in for the id
 		}
 	}
 	add, remove, err := changes(f, append([]types.SecurityGroup{groups[f.Pool]}, overflowGroups(all, f.Pool)...), ids)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
 	for pool, group := range groups {
 		ids[pool] = awssdk.ToString(group.GroupId)
 	}
 	pools := inverted(ids)
 	for _, r := range add {
-		lines = append(lines, r.describe(pools))
+		plan.Add = append(plan.Add, r.describe(pools))
 	}
 	for _, r := range slices.SortedFunc(maps.Keys(set(slices.Concat(slices.Collect(maps.Values(remove))...))), compareRules) {
-		lines = append(lines, "no longer "+r.describe(pools))
+		plan.Remove = append(plan.Remove, r.describe(pools))
 	}
-	return lines, nil
+	return plan, nil
 }
 
 // defaultRuleQuota is the default quota of inbound rules per group and IP version.

@@ -165,8 +165,8 @@ func TestMoreRulesThanAGroupTakes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if lines, err := p.PlanFirewall(t.Context(), firewall); err != nil || len(lines) > 1 || len(rules()) != len(wanted) {
-			t.Errorf("%d rules are there, %d are wanted; still to do: %q, %v", len(rules()), len(wanted), lines, err)
+		if plan, err := p.PlanFirewall(t.Context(), firewall); err != nil || plan.Differs() || len(rules()) != len(wanted) {
+			t.Errorf("%d rules are there, %d are wanted; still to do: %q, %v", len(rules()), len(wanted), plan.Lines(), err)
 		}
 	}
 	offer, err := p.Resolve(t.Context(), &provisionrv1.Wish{ClusterId: "c1", Pool: "zk", Os: debian()})

@@ -44,10 +44,10 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 }
 
 // PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
 	_, all, err := p.firewalls(ctx, projectOf(p.networkLink(f.Network)))
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
 	pools := p.poolsByTag(all)
 	for _, pool := range f.Pools() {
@@ -57,27 +57,29 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]str
 	for _, x := range p.groupOf(f.Pool, all) {
 		has = append(has, rulesOf(x, pools)...)
 	}
-	var lines []string
 	for _, r := range f.Rules {
 		if !slices.Contains(has, normal(r)) {
-			lines = append(lines, r.String())
+			plan.Add = append(plan.Add, r.String())
 		}
 	}
 	for _, r := range has {
 		if !slices.ContainsFunc(f.Rules, func(x provider.FirewallRule) bool { return normal(x) == r }) {
-			lines = append(lines, "no longer "+r.String())
+			plan.Remove = append(plan.Remove, r.String())
 		}
 	}
-	// Report changes that do not alter the allowed traffic, such as missing deny rules.
-	if c := p.difference(f, all); len(lines) == 0 {
+	// Changes to rules that allow nothing, such as deny rules, are named. So are all others if the allowed traffic stays the same.
+	c, byName := p.difference(f, all), !plan.Differs()
+	for _, x := range p.groupOf(f.Pool, all) {
+		if slices.Contains(c.remove, x.Name) && (byName || len(rulesOf(x, pools)) == 0) {
+			plan.Remove = append(plan.Remove, "firewall rule "+x.Name)
+		}
+	}
+	if byName {
 		for _, x := range slices.Concat(c.insert, c.patch) {
-			lines = append(lines, "set firewall rule "+x.Name)
-		}
-		for _, name := range c.remove {
-			lines = append(lines, "delete firewall rule "+name)
+			plan.Add = append(plan.Add, "firewall rule "+x.Name)
 		}
 	}
-	return lines, nil
+	return plan, nil
 }
 
 // Firewalls implements provider.FirewallGroups.

@@ -145,7 +145,7 @@ func TestLacks(t *testing.T) {
 				if err := p.EnsureFirewall(t.Context(), f); err != nil {
 					t.Fatal(err)
 				}
-				if plan, err := p.PlanFirewall(t.Context(), f); err != nil || len(plan) > 0 {
+				if plan, err := p.PlanFirewall(t.Context(), f); err != nil || plan.Differs() {
 					t.Errorf("what was made would be changed: %q, %v", plan, err)
 				}
 			}

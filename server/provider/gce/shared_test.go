@@ -22,8 +22,8 @@ func TestSharedNetwork(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lines, err := p.PlanFirewall(t.Context(), firewall); err != nil || len(lines) > 0 {
-		t.Errorf("still to do: %q, %v", lines, err)
+	if plan, err := p.PlanFirewall(t.Context(), firewall); err != nil || plan.Differs() {
+		t.Errorf("still to do: %q, %v", plan, err)
 	}
 	all := h.Firewalls()
 	for _, f := range all {

@@ -155,19 +155,18 @@ func (p *Provider) setTags(ctx context.Context, s *session, kind, id string, tag
 }
 
 // PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall) ([]string, error) {
+func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall) (plan provider.FirewallPlan, err error) {
 	s, err := p.open(ctx)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
 	there, err := p.groups(ctx, s)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
-	var lines []string
 	for _, pool := range firewall.Pools() {
 		if _, ok := there[pool]; !ok {
-			lines = append(lines, "create security group "+p.groupName(pool))
+			plan.Notes = append(plan.Notes, "create security group "+p.groupName(pool))
 			// Use a placeholder id: a rule with an empty source group would mean "from anywhere".
 			there[pool] = groups.SecGroup{ID: "new/" + pool}
 		}
@@ -180,19 +179,18 @@ func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall)
 		}
 	}
 	missing, extra := difference(wanted(firewall.Rules, func(pool string) string { return there[pool].ID }), rulesThere)
+	// A rule whose source is a pool appears once per IP version.
 	for _, r := range missing {
-		lines = append(lines, r.text(pools))
+		if text := r.text(pools); !slices.Contains(plan.Add, text) {
+			plan.Add = append(plan.Add, text)
+		}
 	}
 	for _, r := range extra {
-		lines = append(lines, "remove "+ruleOf(r).text(pools))
+		if text := ruleOf(r).text(pools); !slices.Contains(plan.Remove, text) {
+			plan.Remove = append(plan.Remove, text)
+		}
 	}
-	// A rule whose source is a pool appears once per IP version.
-	seen := map[string]bool{}
-	return slices.DeleteFunc(lines, func(line string) bool {
-		again := seen[line]
-		seen[line] = true
-		return again
-	}), nil
+	return plan, nil
 }
 
 // poolsOf names pools by the ids of their groups; any other group has its id as its name.

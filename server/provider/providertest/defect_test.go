@@ -214,15 +214,15 @@ func (p defective) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	return p.Provider.EnsureFirewall(ctx, f)
 }
 
-func (p defective) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
-	lines, err := p.Provider.PlanFirewall(ctx, f)
+func (p defective) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+	plan, err := p.Provider.PlanFirewall(ctx, f)
 	switch {
 	case p.is("nothing is planned"):
-		return nil, err
+		return provider.FirewallPlan{}, err
 	case p.is("planning is doing") && err == nil:
-		return lines, p.EnsureFirewall(ctx, f)
+		return plan, p.EnsureFirewall(ctx, f)
 	}
-	return lines, err
+	return plan, err
 }
 
 func (p defective) DeleteFirewall(ctx context.Context, pool string) error {

@@ -132,26 +132,17 @@ func (r *run) firewallConverges(t *testing.T, p provider.Provider) {
 func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
 	kept, removed, added := ruleOf("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, pool), ruleOf("udp", 53, "10.0.0.0/8")
-	plan := func(rules ...provider.FirewallRule) []string {
+	plan := func(rules ...provider.FirewallRule) provider.FirewallPlan {
 		t.Helper()
-		lines, err := groups.PlanFirewall(t.Context(), r.firewall(t, p, pool, rules...))
+		planned, err := groups.PlanFirewall(t.Context(), r.firewall(t, p, pool, rules...))
 		if err != nil {
 			t.Fatalf("PlanFirewall: %v", err)
 		}
-		return lines
+		slices.Sort(planned.Add)
+		return planned
 	}
-	says := func(lines []string, rule provider.FirewallRule) (added, removed bool) {
-		for _, line := range lines {
-			added = added || line == rule.String()
-			removed = removed || line != rule.String() && strings.Contains(line, strings.TrimPrefix(rule.String(), "allow "))
-		}
-		return added, removed
-	}
-	lines := plan(kept, removed)
-	for _, rule := range []provider.FirewallRule{kept, removed} {
-		if added, _ := says(lines, rule); !added {
-			t.Errorf("the plan of a new group does not say %q: %q", rule, lines)
-		}
+	if got, want := plan(kept, removed), texts([]provider.FirewallRule{kept, removed}); !slices.Equal(got.Add, want) || len(got.Remove) > 0 {
+		t.Errorf("a new group is planned as %q, want it to add %q", got.Lines(), want)
 	}
 	if _, ok := r.Cloud.Rules(t, r.cluster, pool); ok {
 		t.Error("PlanFirewall made the group")
@@ -159,20 +150,11 @@ func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 	r.ensure(t, groups, r.firewall(t, p, pool, kept, removed))
 	r.has(t, pool, kept, removed)
 	r.eventually(t, "there is nothing more to do", func() (bool, any) {
-		lines := plan(removed, kept)
+		lines := plan(removed, kept).Lines()
 		return len(lines) == 0, lines
 	})
-	lines = plan(kept, added)
-	for _, check := range []struct {
-		rule           provider.FirewallRule
-		added, removed bool
-	}{{kept, false, false}, {removed, false, true}, {added, true, false}} {
-		if added, removed := says(lines, check.rule); added != check.added || removed != check.removed {
-			t.Errorf("%q: added %t, removed %t in the plan %q", check.rule, added, removed, lines)
-		}
-	}
-	if len(lines) != 2 {
-		t.Errorf("two changes are planned as %q", lines)
+	if got, want := plan(kept, added).Lines(), []string{"+ " + added.String(), "- " + removed.String()}; !slices.Equal(got, want) {
+		t.Errorf("two changes are planned as %q, want %q", got, want)
 	}
 	r.has(t, pool, kept, removed)
 	r.deleteGroup(t, groups, pool)

@@ -44,8 +44,8 @@ func (s *Server) PlanFirewall(ctx context.Context, r *memberv1.FirewallRequest) 
 	if err != nil {
 		return nil, err
 	}
-	lines, err := groups.PlanFirewall(ctx, firewall)
-	return &memberv1.PlanFirewallResponse{Lines: lines}, kinded(err)
+	plan, err := groups.PlanFirewall(ctx, firewall)
+	return &memberv1.PlanFirewallResponse{Lines: plan.Lines(), Add: plan.Add, Remove: plan.Remove, Notes: plan.Notes}, kinded(err)
 }
 
 // Firewalls lists the groups on this host.
@@ -75,9 +75,13 @@ func (c grouped) EnsureFirewall(ctx context.Context, f provider.Firewall) error 
 	return err
 }
 
-func (c grouped) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (c grouped) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	r, err := c.service().PlanFirewall(ctx, encodeFirewall(c.name, f))
-	return r.GetLines(), err
+	plan := provider.FirewallPlan{Add: r.GetAdd(), Remove: r.GetRemove(), Notes: r.GetNotes()}
+	if !plan.Differs() {
+		plan.Notes = r.GetLines() // An older owner sends nothing else.
+	}
+	return plan, err
 }
 
 func (c grouped) Firewalls(ctx context.Context) ([]string, error) {

@@ -155,7 +155,7 @@ func (s *switched) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	return s.groups.EnsureFirewall(ctx, f)
 }
 
-func (s *switched) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (s *switched) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	s.set()
 	return s.groups.PlanFirewall(ctx, f)
 }

@@ -140,22 +140,21 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 }
 
 // PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
 	d, err := p.compare(ctx, f)
 	if err != nil {
-		return nil, err
+		return plan, err
 	}
-	var lines []string
 	for _, pool := range d.create {
-		lines = append(lines, "create the group of pool "+pool)
+		plan.Notes = append(plan.Notes, "create the group of pool "+pool)
 	}
 	for _, rule := range d.add {
-		lines = append(lines, rule.String())
+		plan.Add = append(plan.Add, rule.String())
 	}
 	for _, rule := range d.remove {
-		lines = append(lines, "no longer "+rule.String())
+		plan.Remove = append(plan.Remove, rule.String())
 	}
-	return lines, nil
+	return plan, nil
 }
 
 // Firewalls implements provider.FirewallGroups.

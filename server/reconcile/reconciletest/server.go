@@ -213,7 +213,7 @@ func (m mortalGroups) EnsureFirewall(ctx context.Context, f provider.Firewall) e
 	return m.groups.EnsureFirewall(ctx, f)
 }
 
-func (m mortalGroups) PlanFirewall(ctx context.Context, f provider.Firewall) ([]string, error) {
+func (m mortalGroups) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	return m.groups.PlanFirewall(ctx, f)
 }
 
