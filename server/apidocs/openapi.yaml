@@ -5757,6 +5757,7 @@ components:
         - FAILURE_KIND_BLOCKED
         - FAILURE_KIND_DISK
         - FAILURE_KIND_BOOT
+        - FAILURE_KIND_NOTICE
       type: string
     FieldChange:
       description: FieldChange is a change to one spec field, identified by its path in the manifest.
@@ -7910,6 +7911,9 @@ components:
         replace:
           description: Why an operator asked to replace the machine. Empty if no replacement is requested.
           type: string
+        restart:
+          $ref: '#/components/schemas/Restart'
+          description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
         sessionSeen:
           description: True once the agent has opened a session with its current key. The join token is invalid from then on.
           type: boolean
@@ -8104,6 +8108,11 @@ components:
           type:
             - string
             - "null"
+        restart:
+          anyOf:
+            - $ref: '#/components/schemas/RestartInput'
+            - type: "null"
+          description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
         sessionSeen:
           description: True once the agent has opened a session with its current key. The join token is invalid from then on.
           type:
@@ -9008,7 +9017,7 @@ components:
           format: date-time
           type: string
         kind:
-          description: Either spot or maintenance.
+          description: The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
           type: string
         message:
           type: string
@@ -9027,7 +9036,7 @@ components:
             - string
             - "null"
         kind:
-          description: Either spot or maintenance.
+          description: The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
           type:
             - string
             - "null"
@@ -11386,6 +11395,44 @@ components:
         - differs
         - error
       type: object
+    Restart:
+      description: Restart is an attempt to bring a silent agent back by restarting its machine through the provider.
+      properties:
+        accepted:
+          description: True once the provider has accepted the request.
+          type: boolean
+        error:
+          description: The provider's error. If neither this nor accepted is set, its answer is unknown.
+          type: string
+        since:
+          description: When the provider was asked.
+          format: date-time
+          type: string
+      required:
+        - accepted
+        - error
+      type: object
+    RestartInput:
+      additionalProperties: false
+      description: Restart is an attempt to bring a silent agent back by restarting its machine through the provider.
+      properties:
+        accepted:
+          description: True once the provider has accepted the request.
+          type:
+            - boolean
+            - "null"
+        error:
+          description: The provider's error. If neither this nor accepted is set, its answer is unknown.
+          type:
+            - string
+            - "null"
+        since:
+          description: When the provider was asked.
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
     ResumeRolloutBody:
       additionalProperties: false
       properties:
@@ -12229,7 +12276,7 @@ components:
       description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
       properties:
         bootDeadline:
-          description: 'How long a machine has from launch until it joins the cluster. Default: 600s.'
+          description: 'How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         convergeDeadline:
@@ -12255,10 +12302,10 @@ components:
           minimum: 0
           type: integer
         repairDisabled:
-          description: Do not replace unreachable machines automatically.
+          description: Do not restart or replace unreachable machines automatically.
           type: boolean
         silentAfter:
-          description: 'How long an agent must be disconnected before its machine may be replaced. Default: 120s.'
+          description: 'How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after ten times as long. Default: 120s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
       required:
@@ -12270,7 +12317,7 @@ components:
       description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
       properties:
         bootDeadline:
-          description: 'How long a machine has from launch until it joins the cluster. Default: 600s.'
+          description: 'How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -12306,12 +12353,12 @@ components:
             - integer
             - "null"
         repairDisabled:
-          description: Do not replace unreachable machines automatically.
+          description: Do not restart or replace unreachable machines automatically.
           type:
             - boolean
             - "null"
         silentAfter:
-          description: 'How long an agent must be disconnected before its machine may be replaced. Default: 120s.'
+          description: 'How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after ten times as long. Default: 120s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string

@@ -44,7 +44,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	if draining := provisionrv1.Phase_PHASE_DRAINING; rank(holder.GetStatus().GetPhase()) < rank(draining) {
 		s := holder.Status
 		s.Phase, s.Reason, s.Since, s.Deadline = draining, clip(c.GetReason(), maxMessage), a.now, nil
-		s.Failure, s.StillServes = nil, false
+		s.Failure, s.Restart, s.StillServes = nil, nil, false
 		a.Put(holder)
 		a.phaseEvent(holder)
 	}

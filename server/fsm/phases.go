@@ -78,7 +78,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	}
 	s := m.Status
 	if before != c.GetTo() {
-		s.Since = a.now
+		s.Since, s.Restart = a.now, nil
 	}
 	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
 	a.setFailures(m, c)
@@ -131,7 +131,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 // putGone stores a machine that is gone, and frees its resources.
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
-	s.Deadline, s.Failure, s.Warnings, s.StillServes = nil, nil, nil, false
+	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
 	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now

@@ -1,6 +1,6 @@
 // Package provider is the contract between the control plane and the clouds or hosts that run machines.
 //
-// Every call must be safe to delay or repeat. Launch is idempotent by machine id and attempt. An error never means that a machine is
+// Every call but Restart must be safe to delay or repeat. Launch is idempotent by machine id and attempt. An error never means that a machine is
 // absent: only a complete List without it, or a successful Terminate, does. A provider waits for its [Limiter] before each API call.
 // It does not retry a call that may have taken effect; it returns Unknown and the caller retries.
 package provider
@@ -32,6 +32,9 @@ type Provider interface {
 	Launch(ctx context.Context, request LaunchRequest) (Instance, error)
 	// Terminate deletes every instance of the machine and the resources created for it. Terminating an absent machine succeeds.
 	Terminate(ctx context.Context, machineID, providerID string) error
+	// Restart reboots a running machine without its help, keeping its disks and addresses. It may do so without a shutdown, and may
+	// return before the machine has gone down. Each call restarts it again. It returns NotFound for an absent machine.
+	Restart(ctx context.Context, machineID, providerID string) error
 	// Prune deletes every instance of the machine except the one whose provider id is keep, which must exist.
 	Prune(ctx context.Context, machineID, keep string) error
 	// EnsureNetwork sets the network up and returns its specification with the provider's values filled in.
@@ -235,7 +238,7 @@ type Instance struct {
 	Address netip.Addr
 	// Address6 is the IPv6 address of a dual-stack instance, otherwise the zero Addr.
 	Address6 netip.Addr
-	// Notice announces an interruption or maintenance, if there is one.
+	// Notice announces an interruption or maintenance, if there is one. Of several, one that takes the machine away comes first.
 	Notice *provisionrv1.Notice
 }
 

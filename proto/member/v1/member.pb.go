@@ -1088,6 +1088,102 @@ func (x *ResolveRequest) GetWish() *v11.Wish {
 	return nil
 }
 
+type RestartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	MachineId     string                 `protobuf:"bytes,2,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
+	ProviderId    string                 `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartRequest) Reset() {
+	*x = RestartRequest{}
+	mi := &file_member_v1_member_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartRequest) ProtoMessage() {}
+
+func (x *RestartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
+func (*RestartRequest) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RestartRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RestartRequest) GetMachineId() string {
+	if x != nil {
+		return x.MachineId
+	}
+	return ""
+}
+
+func (x *RestartRequest) GetProviderId() string {
+	if x != nil {
+		return x.ProviderId
+	}
+	return ""
+}
+
+type RestartResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartResponse) Reset() {
+	*x = RestartResponse{}
+	mi := &file_member_v1_member_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartResponse) ProtoMessage() {}
+
+func (x *RestartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
+func (*RestartResponse) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
+}
+
 type PruneRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Provider  string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
@@ -1100,7 +1196,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1208,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1221,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PruneRequest) GetProvider() string {
@@ -1157,7 +1253,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1265,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1278,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
 }
 
 type LaunchRequest struct {
@@ -1197,7 +1293,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1305,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1318,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LaunchRequest) GetProvider() string {
@@ -1257,7 +1353,7 @@ type TerminateRequest struct {
 
 func (x *TerminateRequest) Reset() {
 	*x = TerminateRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1365,7 @@ func (x *TerminateRequest) String() string {
 func (*TerminateRequest) ProtoMessage() {}
 
 func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1378,7 @@ func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateRequest.ProtoReflect.Descriptor instead.
 func (*TerminateRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TerminateRequest) GetProvider() string {
@@ -1314,7 +1410,7 @@ type TerminateResponse struct {
 
 func (x *TerminateResponse) Reset() {
 	*x = TerminateResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1422,7 @@ func (x *TerminateResponse) String() string {
 func (*TerminateResponse) ProtoMessage() {}
 
 func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1435,7 @@ func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateResponse.ProtoReflect.Descriptor instead.
 func (*TerminateResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
 }
 
 type ConsoleRequest struct {
@@ -1353,7 +1449,7 @@ type ConsoleRequest struct {
 
 func (x *ConsoleRequest) Reset() {
 	*x = ConsoleRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1461,7 @@ func (x *ConsoleRequest) String() string {
 func (*ConsoleRequest) ProtoMessage() {}
 
 func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1474,7 @@ func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ConsoleRequest) GetProvider() string {
@@ -1411,7 +1507,7 @@ type ConsoleResponse struct {
 
 func (x *ConsoleResponse) Reset() {
 	*x = ConsoleResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1519,7 @@ func (x *ConsoleResponse) String() string {
 func (*ConsoleResponse) ProtoMessage() {}
 
 func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1532,7 @@ func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConsoleResponse) GetConsole() string {
@@ -1456,7 +1552,7 @@ type EnsureNetworkRequest struct {
 
 func (x *EnsureNetworkRequest) Reset() {
 	*x = EnsureNetworkRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1564,7 @@ func (x *EnsureNetworkRequest) String() string {
 func (*EnsureNetworkRequest) ProtoMessage() {}
 
 func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1577,7 @@ func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureNetworkRequest.ProtoReflect.Descriptor instead.
 func (*EnsureNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EnsureNetworkRequest) GetProvider() string {
@@ -1513,7 +1609,7 @@ type FirewallRequest struct {
 
 func (x *FirewallRequest) Reset() {
 	*x = FirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1621,7 @@ func (x *FirewallRequest) String() string {
 func (*FirewallRequest) ProtoMessage() {}
 
 func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1634,7 @@ func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRequest.ProtoReflect.Descriptor instead.
 func (*FirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FirewallRequest) GetProvider() string {
@@ -1599,7 +1695,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1707,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1720,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FirewallRule) GetProtocol() string {
@@ -1670,7 +1766,7 @@ type EnsureFirewallResponse struct {
 
 func (x *EnsureFirewallResponse) Reset() {
 	*x = EnsureFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1778,7 @@ func (x *EnsureFirewallResponse) String() string {
 func (*EnsureFirewallResponse) ProtoMessage() {}
 
 func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1791,7 @@ func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureFirewallResponse.ProtoReflect.Descriptor instead.
 func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
 }
 
 type PlanFirewallResponse struct {
@@ -1711,7 +1807,7 @@ type PlanFirewallResponse struct {
 
 func (x *PlanFirewallResponse) Reset() {
 	*x = PlanFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1819,7 @@ func (x *PlanFirewallResponse) String() string {
 func (*PlanFirewallResponse) ProtoMessage() {}
 
 func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1832,7 @@ func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanFirewallResponse.ProtoReflect.Descriptor instead.
 func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PlanFirewallResponse) GetLines() []string {
@@ -1776,7 +1872,7 @@ type FirewallsRequest struct {
 
 func (x *FirewallsRequest) Reset() {
 	*x = FirewallsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1788,7 +1884,7 @@ func (x *FirewallsRequest) String() string {
 func (*FirewallsRequest) ProtoMessage() {}
 
 func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1801,7 +1897,7 @@ func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsRequest.ProtoReflect.Descriptor instead.
 func (*FirewallsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FirewallsRequest) GetProvider() string {
@@ -1820,7 +1916,7 @@ type FirewallsResponse struct {
 
 func (x *FirewallsResponse) Reset() {
 	*x = FirewallsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1928,7 @@ func (x *FirewallsResponse) String() string {
 func (*FirewallsResponse) ProtoMessage() {}
 
 func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1941,7 @@ func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsResponse.ProtoReflect.Descriptor instead.
 func (*FirewallsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FirewallsResponse) GetPools() []string {
@@ -1865,7 +1961,7 @@ type DeleteFirewallRequest struct {
 
 func (x *DeleteFirewallRequest) Reset() {
 	*x = DeleteFirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +1973,7 @@ func (x *DeleteFirewallRequest) String() string {
 func (*DeleteFirewallRequest) ProtoMessage() {}
 
 func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +1986,7 @@ func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallRequest.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteFirewallRequest) GetProvider() string {
@@ -1915,7 +2011,7 @@ type DeleteFirewallResponse struct {
 
 func (x *DeleteFirewallResponse) Reset() {
 	*x = DeleteFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2023,7 @@ func (x *DeleteFirewallResponse) String() string {
 func (*DeleteFirewallResponse) ProtoMessage() {}
 
 func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2036,7 @@ func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallResponse.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
 }
 
 type KeptDisksRequest struct {
@@ -1954,7 +2050,7 @@ type KeptDisksRequest struct {
 
 func (x *KeptDisksRequest) Reset() {
 	*x = KeptDisksRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2062,7 @@ func (x *KeptDisksRequest) String() string {
 func (*KeptDisksRequest) ProtoMessage() {}
 
 func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2075,7 @@ func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksRequest.ProtoReflect.Descriptor instead.
 func (*KeptDisksRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeptDisksRequest) GetProvider() string {
@@ -2005,7 +2101,7 @@ type KeptDisksResponse struct {
 
 func (x *KeptDisksResponse) Reset() {
 	*x = KeptDisksResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2113,7 @@ func (x *KeptDisksResponse) String() string {
 func (*KeptDisksResponse) ProtoMessage() {}
 
 func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2126,7 @@ func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksResponse.ProtoReflect.Descriptor instead.
 func (*KeptDisksResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeptDisksResponse) GetDisks() []*v11.KeptDisk {
@@ -2050,7 +2146,7 @@ type DeleteKeptDiskRequest struct {
 
 func (x *DeleteKeptDiskRequest) Reset() {
 	*x = DeleteKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2158,7 @@ func (x *DeleteKeptDiskRequest) String() string {
 func (*DeleteKeptDiskRequest) ProtoMessage() {}
 
 func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2171,7 @@ func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteKeptDiskRequest) GetProvider() string {
@@ -2100,7 +2196,7 @@ type DeleteKeptDiskResponse struct {
 
 func (x *DeleteKeptDiskResponse) Reset() {
 	*x = DeleteKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2208,7 @@ func (x *DeleteKeptDiskResponse) String() string {
 func (*DeleteKeptDiskResponse) ProtoMessage() {}
 
 func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2221,7 @@ func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
 }
 
 type JoinRequest struct {
@@ -2141,7 +2237,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2249,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2262,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -2209,7 +2305,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2221,7 +2317,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2234,7 +2330,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -2335,7 +2431,14 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x06notice\x18\x06 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"U\n" +
 	"\x0eResolveRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12'\n" +
-	"\x04wish\x18\x02 \x01(\v2\x13.provisionr.v1.WishR\x04wish\"]\n" +
+	"\x04wish\x18\x02 \x01(\v2\x13.provisionr.v1.WishR\x04wish\"l\n" +
+	"\x0eRestartRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x1d\n" +
+	"\n" +
+	"machine_id\x18\x02 \x01(\tR\tmachineId\x12\x1f\n" +
+	"\vprovider_id\x18\x03 \x01(\tR\n" +
+	"providerId\"\x11\n" +
+	"\x0fRestartResponse\"]\n" +
 	"\fPruneRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x1d\n" +
 	"\n" +
@@ -2423,11 +2526,12 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\tAddServer\x12\x1b.member.v1.AddServerRequest\x1a .member.v1.ChangeServersResponse\x12P\n" +
 	"\fRemoveServer\x12\x1e.member.v1.RemoveServerRequest\x1a .member.v1.ChangeServersResponse\x12a\n" +
 	"\x12TransferLeadership\x12$.member.v1.TransferLeadershipRequest\x1a%.member.v1.TransferLeadershipResponse\x12G\n" +
-	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xad\a\n" +
+	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xef\a\n" +
 	"\x0fProviderService\x125\n" +
 	"\x04List\x12\x16.member.v1.ListRequest\x1a\x13.member.v1.Instance0\x01\x127\n" +
 	"\x06Launch\x12\x18.member.v1.LaunchRequest\x1a\x13.member.v1.Instance\x12F\n" +
 	"\tTerminate\x12\x1b.member.v1.TerminateRequest\x1a\x1c.member.v1.TerminateResponse\x12@\n" +
+	"\aRestart\x12\x19.member.v1.RestartRequest\x1a\x1a.member.v1.RestartResponse\x12@\n" +
 	"\aConsole\x12\x19.member.v1.ConsoleRequest\x1a\x1a.member.v1.ConsoleResponse\x12L\n" +
 	"\rEnsureNetwork\x12\x1f.member.v1.EnsureNetworkRequest\x1a\x1a.provisionr.v1.NetworkSpec\x12:\n" +
 	"\aResolve\x12\x19.member.v1.ResolveRequest\x1a\x14.provisionr.v1.Offer\x12:\n" +
@@ -2453,7 +2557,7 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
@@ -2476,66 +2580,68 @@ var file_member_v1_member_proto_goTypes = []any{
 	(*ListRequest)(nil),                // 18: member.v1.ListRequest
 	(*Instance)(nil),                   // 19: member.v1.Instance
 	(*ResolveRequest)(nil),             // 20: member.v1.ResolveRequest
-	(*PruneRequest)(nil),               // 21: member.v1.PruneRequest
-	(*PruneResponse)(nil),              // 22: member.v1.PruneResponse
-	(*LaunchRequest)(nil),              // 23: member.v1.LaunchRequest
-	(*TerminateRequest)(nil),           // 24: member.v1.TerminateRequest
-	(*TerminateResponse)(nil),          // 25: member.v1.TerminateResponse
-	(*ConsoleRequest)(nil),             // 26: member.v1.ConsoleRequest
-	(*ConsoleResponse)(nil),            // 27: member.v1.ConsoleResponse
-	(*EnsureNetworkRequest)(nil),       // 28: member.v1.EnsureNetworkRequest
-	(*FirewallRequest)(nil),            // 29: member.v1.FirewallRequest
-	(*FirewallRule)(nil),               // 30: member.v1.FirewallRule
-	(*EnsureFirewallResponse)(nil),     // 31: member.v1.EnsureFirewallResponse
-	(*PlanFirewallResponse)(nil),       // 32: member.v1.PlanFirewallResponse
-	(*FirewallsRequest)(nil),           // 33: member.v1.FirewallsRequest
-	(*FirewallsResponse)(nil),          // 34: member.v1.FirewallsResponse
-	(*DeleteFirewallRequest)(nil),      // 35: member.v1.DeleteFirewallRequest
-	(*DeleteFirewallResponse)(nil),     // 36: member.v1.DeleteFirewallResponse
-	(*KeptDisksRequest)(nil),           // 37: member.v1.KeptDisksRequest
-	(*KeptDisksResponse)(nil),          // 38: member.v1.KeptDisksResponse
-	(*DeleteKeptDiskRequest)(nil),      // 39: member.v1.DeleteKeptDiskRequest
-	(*DeleteKeptDiskResponse)(nil),     // 40: member.v1.DeleteKeptDiskResponse
-	(*JoinRequest)(nil),                // 41: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 42: member.v1.JoinResponse
-	(*v1.Request)(nil),                 // 43: raftlog.v1.Request
-	(*v11.Version)(nil),                // 44: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 45: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 46: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 47: agent.v1.Ask
-	(*v11.Notice)(nil),                 // 48: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 49: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 50: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 51: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 52: provisionr.v1.KeptDisk
-	(*v11.Member)(nil),                 // 53: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 54: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 55: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 56: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 57: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 58: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 59: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 60: provisionr.v1.Offer
+	(*RestartRequest)(nil),             // 21: member.v1.RestartRequest
+	(*RestartResponse)(nil),            // 22: member.v1.RestartResponse
+	(*PruneRequest)(nil),               // 23: member.v1.PruneRequest
+	(*PruneResponse)(nil),              // 24: member.v1.PruneResponse
+	(*LaunchRequest)(nil),              // 25: member.v1.LaunchRequest
+	(*TerminateRequest)(nil),           // 26: member.v1.TerminateRequest
+	(*TerminateResponse)(nil),          // 27: member.v1.TerminateResponse
+	(*ConsoleRequest)(nil),             // 28: member.v1.ConsoleRequest
+	(*ConsoleResponse)(nil),            // 29: member.v1.ConsoleResponse
+	(*EnsureNetworkRequest)(nil),       // 30: member.v1.EnsureNetworkRequest
+	(*FirewallRequest)(nil),            // 31: member.v1.FirewallRequest
+	(*FirewallRule)(nil),               // 32: member.v1.FirewallRule
+	(*EnsureFirewallResponse)(nil),     // 33: member.v1.EnsureFirewallResponse
+	(*PlanFirewallResponse)(nil),       // 34: member.v1.PlanFirewallResponse
+	(*FirewallsRequest)(nil),           // 35: member.v1.FirewallsRequest
+	(*FirewallsResponse)(nil),          // 36: member.v1.FirewallsResponse
+	(*DeleteFirewallRequest)(nil),      // 37: member.v1.DeleteFirewallRequest
+	(*DeleteFirewallResponse)(nil),     // 38: member.v1.DeleteFirewallResponse
+	(*KeptDisksRequest)(nil),           // 39: member.v1.KeptDisksRequest
+	(*KeptDisksResponse)(nil),          // 40: member.v1.KeptDisksResponse
+	(*DeleteKeptDiskRequest)(nil),      // 41: member.v1.DeleteKeptDiskRequest
+	(*DeleteKeptDiskResponse)(nil),     // 42: member.v1.DeleteKeptDiskResponse
+	(*JoinRequest)(nil),                // 43: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 44: member.v1.JoinResponse
+	(*v1.Request)(nil),                 // 45: raftlog.v1.Request
+	(*v11.Version)(nil),                // 46: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 47: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 48: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 49: agent.v1.Ask
+	(*v11.Notice)(nil),                 // 50: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 51: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 52: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 53: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 54: provisionr.v1.KeptDisk
+	(*v11.Member)(nil),                 // 55: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 56: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 57: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 58: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 59: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 60: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 61: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 62: provisionr.v1.Offer
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	43, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	45, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
 	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
 	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
-	44, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
+	46, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
 	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
-	45, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	46, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	47, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	46, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	48, // 9: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	49, // 10: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	50, // 11: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	51, // 12: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	51, // 13: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
-	30, // 14: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	52, // 15: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	53, // 16: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	53, // 17: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	47, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	48, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	49, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	48, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	50, // 9: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	51, // 10: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	52, // 11: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	53, // 12: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	53, // 13: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	32, // 14: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
+	54, // 15: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	55, // 16: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	55, // 17: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
 	0,  // 18: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
 	4,  // 19: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
 	6,  // 20: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
@@ -2546,48 +2652,50 @@ var file_member_v1_member_proto_depIdxs = []int32{
 	13, // 25: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
 	14, // 26: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
 	16, // 27: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	54, // 28: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	56, // 28: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
 	18, // 29: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	23, // 30: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	24, // 31: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	26, // 32: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	28, // 33: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	20, // 34: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	21, // 35: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	29, // 36: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	29, // 37: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	33, // 38: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	35, // 39: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	37, // 40: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	39, // 41: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	41, // 42: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 43: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	5,  // 44: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	7,  // 45: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	55, // 46: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	10, // 47: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	56, // 48: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	57, // 49: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	15, // 50: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	15, // 51: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	17, // 52: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	58, // 53: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	19, // 54: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	19, // 55: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	25, // 56: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	27, // 57: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	59, // 58: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	60, // 59: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	22, // 60: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	31, // 61: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	32, // 62: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	34, // 63: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	36, // 64: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	38, // 65: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	40, // 66: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	42, // 67: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	43, // [43:68] is the sub-list for method output_type
-	18, // [18:43] is the sub-list for method input_type
+	25, // 30: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	26, // 31: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	21, // 32: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
+	28, // 33: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	30, // 34: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	20, // 35: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	23, // 36: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	31, // 37: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	31, // 38: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	35, // 39: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	37, // 40: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	39, // 41: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	41, // 42: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	43, // 43: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 44: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	5,  // 45: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	7,  // 46: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	57, // 47: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	10, // 48: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	58, // 49: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	59, // 50: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	15, // 51: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	15, // 52: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	17, // 53: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	60, // 54: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	19, // 55: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	19, // 56: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	27, // 57: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	22, // 58: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	29, // 59: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	61, // 60: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	62, // 61: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	24, // 62: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	33, // 63: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	34, // 64: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	36, // 65: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	38, // 66: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	40, // 67: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	42, // 68: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	44, // 69: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	44, // [44:70] is the sub-list for method output_type
+	18, // [18:44] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
 	18, // [18:18] is the sub-list for extension extendee
 	0,  // [0:18] is the sub-list for field type_name
@@ -2604,7 +2712,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -529,6 +529,7 @@ const (
 	ProviderService_List_FullMethodName           = "/member.v1.ProviderService/List"
 	ProviderService_Launch_FullMethodName         = "/member.v1.ProviderService/Launch"
 	ProviderService_Terminate_FullMethodName      = "/member.v1.ProviderService/Terminate"
+	ProviderService_Restart_FullMethodName        = "/member.v1.ProviderService/Restart"
 	ProviderService_Console_FullMethodName        = "/member.v1.ProviderService/Console"
 	ProviderService_EnsureNetwork_FullMethodName  = "/member.v1.ProviderService/EnsureNetwork"
 	ProviderService_Resolve_FullMethodName        = "/member.v1.ProviderService/Resolve"
@@ -550,6 +551,7 @@ type ProviderServiceClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Instance], error)
 	Launch(ctx context.Context, in *LaunchRequest, opts ...grpc.CallOption) (*Instance, error)
 	Terminate(ctx context.Context, in *TerminateRequest, opts ...grpc.CallOption) (*TerminateResponse, error)
+	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
 	Console(ctx context.Context, in *ConsoleRequest, opts ...grpc.CallOption) (*ConsoleResponse, error)
 	EnsureNetwork(ctx context.Context, in *EnsureNetworkRequest, opts ...grpc.CallOption) (*v1.NetworkSpec, error)
 	Resolve(ctx context.Context, in *ResolveRequest, opts ...grpc.CallOption) (*v1.Offer, error)
@@ -603,6 +605,16 @@ func (c *providerServiceClient) Terminate(ctx context.Context, in *TerminateRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TerminateResponse)
 	err := c.cc.Invoke(ctx, ProviderService_Terminate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *providerServiceClient) Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestartResponse)
+	err := c.cc.Invoke(ctx, ProviderService_Restart_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -718,6 +730,7 @@ type ProviderServiceServer interface {
 	List(*ListRequest, grpc.ServerStreamingServer[Instance]) error
 	Launch(context.Context, *LaunchRequest) (*Instance, error)
 	Terminate(context.Context, *TerminateRequest) (*TerminateResponse, error)
+	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
 	Console(context.Context, *ConsoleRequest) (*ConsoleResponse, error)
 	EnsureNetwork(context.Context, *EnsureNetworkRequest) (*v1.NetworkSpec, error)
 	Resolve(context.Context, *ResolveRequest) (*v1.Offer, error)
@@ -746,6 +759,9 @@ func (UnimplementedProviderServiceServer) Launch(context.Context, *LaunchRequest
 }
 func (UnimplementedProviderServiceServer) Terminate(context.Context, *TerminateRequest) (*TerminateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Terminate not implemented")
+}
+func (UnimplementedProviderServiceServer) Restart(context.Context, *RestartRequest) (*RestartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Restart not implemented")
 }
 func (UnimplementedProviderServiceServer) Console(context.Context, *ConsoleRequest) (*ConsoleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Console not implemented")
@@ -841,6 +857,24 @@ func _ProviderService_Terminate_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ProviderServiceServer).Terminate(ctx, req.(*TerminateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ProviderService_Restart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ProviderServiceServer).Restart(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ProviderService_Restart_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ProviderServiceServer).Restart(ctx, req.(*RestartRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1039,6 +1073,10 @@ var ProviderService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Terminate",
 			Handler:    _ProviderService_Terminate_Handler,
+		},
+		{
+			MethodName: "Restart",
+			Handler:    _ProviderService_Restart_Handler,
 		},
 		{
 			MethodName: "Console",

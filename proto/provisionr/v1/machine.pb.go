@@ -442,7 +442,9 @@ type MachineStatus struct {
 	// What needs attention although the machine stays in service: a failed job of a timer, or a disk that is filling up.
 	Warnings []*Failure `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
-	StillServes   bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
+	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
+	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
+	Restart       *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -713,6 +715,13 @@ func (x *MachineStatus) GetStillServes() bool {
 		return x.StillServes
 	}
 	return false
+}
+
+func (x *MachineStatus) GetRestart() *Restart {
+	if x != nil {
+		return x.Restart
+	}
+	return nil
 }
 
 // Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
@@ -1044,10 +1053,74 @@ func (x *DiskUsage) GetAvailableInodes() uint64 {
 	return 0
 }
 
+// Restart is an attempt to bring a silent agent back by restarting its machine through the provider.
+type Restart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the provider was asked.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// True once the provider has accepted the request.
+	Accepted bool `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The provider's error. If neither this nor accepted is set, its answer is unknown.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restart) Reset() {
+	*x = Restart{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restart) ProtoMessage() {}
+
+func (x *Restart) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restart.ProtoReflect.Descriptor instead.
+func (*Restart) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Restart) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Restart) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *Restart) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Either spot or maintenance.
+	// The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The scheduled time. If unset, it can happen at any moment.
 	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
@@ -1058,7 +1131,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1143,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1156,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Notice) GetKind() string {
@@ -1142,7 +1215,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1227,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1240,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -1280,7 +1353,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1365,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1378,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -1361,7 +1434,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1446,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1459,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -1571,7 +1644,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1656,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1669,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -1677,7 +1750,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1762,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1775,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Choice) GetImage() string {
@@ -1836,7 +1909,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1921,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1934,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -1942,7 +2015,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2027,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2040,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -2008,7 +2081,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2020,7 +2093,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2033,7 +2106,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -2101,7 +2174,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2186,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2199,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Proof) GetMachine() string {
@@ -2228,7 +2301,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2240,7 +2313,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2253,7 +2326,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -2300,7 +2373,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xc4\v\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xfc\v\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2341,7 +2414,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusB\x04\xb0\xed\x18\x05R\x03job\x126\n" +
 	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
 	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
-	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\"\x88\x01\n" +
+	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x126\n" +
+	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\"\x88\x01\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
@@ -2369,7 +2443,11 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
 	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12\x16\n" +
 	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
-	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"b\n" +
+	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"m\n" +
+	"\aRestart\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"b\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
@@ -2545,7 +2623,7 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
@@ -2556,94 +2634,97 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Reboot)(nil),                // 6: provisionr.v1.Reboot
 	(*Facts)(nil),                 // 7: provisionr.v1.Facts
 	(*DiskUsage)(nil),             // 8: provisionr.v1.DiskUsage
-	(*Notice)(nil),                // 9: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 10: provisionr.v1.AgentStatus
-	(*BootEvidence)(nil),          // 11: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 12: provisionr.v1.LaunchRequest
-	(*KeptDisk)(nil),              // 13: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 14: provisionr.v1.Choice
-	(*Wish)(nil),                  // 15: provisionr.v1.Wish
-	(*Offer)(nil),                 // 16: provisionr.v1.Offer
-	(*Seed)(nil),                  // 17: provisionr.v1.Seed
-	(*Proof)(nil),                 // 18: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 19: provisionr.v1.MissingProof
-	nil,                           // 20: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 21: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 22: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 23: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 24: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 25: provisionr.v1.Hardware
-	(*Image)(nil),                 // 26: provisionr.v1.Image
-	(*Placement)(nil),             // 27: provisionr.v1.Placement
-	(*Spot)(nil),                  // 28: provisionr.v1.Spot
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 30: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 31: provisionr.v1.Failure
-	(*Network)(nil),               // 32: provisionr.v1.Network
+	(*Restart)(nil),               // 9: provisionr.v1.Restart
+	(*Notice)(nil),                // 10: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 11: provisionr.v1.AgentStatus
+	(*BootEvidence)(nil),          // 12: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 13: provisionr.v1.LaunchRequest
+	(*KeptDisk)(nil),              // 14: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 15: provisionr.v1.Choice
+	(*Wish)(nil),                  // 16: provisionr.v1.Wish
+	(*Offer)(nil),                 // 17: provisionr.v1.Offer
+	(*Seed)(nil),                  // 18: provisionr.v1.Seed
+	(*Proof)(nil),                 // 19: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 20: provisionr.v1.MissingProof
+	nil,                           // 21: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 22: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 23: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 24: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 25: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 26: provisionr.v1.Hardware
+	(*Image)(nil),                 // 27: provisionr.v1.Image
+	(*Placement)(nil),             // 28: provisionr.v1.Placement
+	(*Spot)(nil),                  // 29: provisionr.v1.Spot
+	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 31: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 32: provisionr.v1.Failure
+	(*Network)(nil),               // 33: provisionr.v1.Network
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	23, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	24, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	3,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
 	4,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	24, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	25, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	26, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	27, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	28, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	25, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	26, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	27, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	28, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	29, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
 	0,  // 8: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	29, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	29, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	12, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	29, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	10, // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	11, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	29, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	9,  // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	30, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	30, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	13, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	30, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	11, // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	12, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	30, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	10, // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
 	7,  // 17: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
 	6,  // 18: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
 	6,  // 19: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
 	5,  // 20: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	29, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	30, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	31, // 23: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	31, // 24: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	29, // 25: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	29, // 26: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	29, // 27: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	29, // 28: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	8,  // 29: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	29, // 30: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	29, // 31: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	31, // 32: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	29, // 33: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	24, // 34: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	25, // 35: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	17, // 36: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	14, // 37: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	26, // 38: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	27, // 39: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	28, // 40: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	20, // 41: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	21, // 42: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	24, // 43: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	25, // 44: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	26, // 45: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	27, // 46: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	28, // 47: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	32, // 48: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	14, // 49: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	22, // 50: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 51: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	29, // 52: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	31, // 53: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	19, // 54: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	29, // 55: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 56: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	30, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	31, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	32, // 23: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	32, // 24: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	9,  // 25: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	30, // 26: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	30, // 27: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	30, // 28: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	30, // 29: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	8,  // 30: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	30, // 31: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	30, // 32: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	30, // 33: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	32, // 34: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	30, // 35: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	25, // 36: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	26, // 37: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	18, // 38: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	15, // 39: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	27, // 40: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	28, // 41: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	29, // 42: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	21, // 43: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	22, // 44: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	25, // 45: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	26, // 46: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	27, // 47: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	28, // 48: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	29, // 49: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	33, // 50: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	15, // 51: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	23, // 52: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 53: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	30, // 54: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	32, // 55: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	20, // 56: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	30, // 57: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 58: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -2656,15 +2737,15 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[8].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[16].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[9].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1938,11 +1938,12 @@ type Safety struct {
 	MaxUnavailable *uint32 `protobuf:"varint,1,opt,name=max_unavailable,json=maxUnavailable,proto3,oneof" json:"max_unavailable,omitempty"`
 	// Refuse to shrink the pool below this many machines, for example the replication factor of its data.
 	KeepAtLeast uint32 `protobuf:"varint,17,opt,name=keep_at_least,json=keepAtLeast,proto3" json:"keep_at_least,omitempty"`
-	// Do not replace unreachable machines automatically.
+	// Do not restart or replace unreachable machines automatically.
 	RepairDisabled bool `protobuf:"varint,2,opt,name=repair_disabled,json=repairDisabled,proto3" json:"repair_disabled,omitempty"`
-	// How long an agent must be disconnected before its machine may be replaced. Default: 120s.
+	// How long an agent must be disconnected before its machine is replaced, if that is not running. A running machine is restarted after
+	// ten times as long. Default: 120s.
 	SilentAfter *durationpb.Duration `protobuf:"bytes,3,opt,name=silent_after,json=silentAfter,proto3" json:"silent_after,omitempty"`
-	// How long a machine has from launch until it joins the cluster. Default: 600s.
+	// How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.
 	BootDeadline *durationpb.Duration `protobuf:"bytes,4,opt,name=boot_deadline,json=bootDeadline,proto3" json:"boot_deadline,omitempty"`
 	// How long a machine has from joining until it is ready. Default: 1800s.
 	ConvergeDeadline *durationpb.Duration `protobuf:"bytes,5,opt,name=converge_deadline,json=convergeDeadline,proto3" json:"converge_deadline,omitempty"`

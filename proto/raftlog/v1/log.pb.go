@@ -190,6 +190,7 @@ type Command struct {
 	//	*Command_BeginTurn
 	//	*Command_EndTurn
 	//	*Command_SteerRollout
+	//	*Command_RecordRestart
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
 	//	*Command_InitializeService
@@ -557,6 +558,15 @@ func (x *Command) GetSteerRollout() *SteerRollout {
 	return nil
 }
 
+func (x *Command) GetRecordRestart() *RecordRestart {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordRestart); ok {
+			return x.RecordRestart
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetReplaceMachine() *ReplaceMachine {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ReplaceMachine); ok {
@@ -846,6 +856,10 @@ type Command_SteerRollout struct {
 	SteerRollout *SteerRollout `protobuf:"bytes,34,opt,name=steer_rollout,json=steerRollout,proto3,oneof"`
 }
 
+type Command_RecordRestart struct {
+	RecordRestart *RecordRestart `protobuf:"bytes,110,opt,name=record_restart,json=recordRestart,proto3,oneof"`
+}
+
 type Command_ReplaceMachine struct {
 	ReplaceMachine *ReplaceMachine `protobuf:"bytes,35,opt,name=replace_machine,json=replaceMachine,proto3,oneof"`
 }
@@ -973,6 +987,8 @@ func (*Command_BeginTurn) isCommand_Kind() {}
 func (*Command_EndTurn) isCommand_Kind() {}
 
 func (*Command_SteerRollout) isCommand_Kind() {}
+
+func (*Command_RecordRestart) isCommand_Kind() {}
 
 func (*Command_ReplaceMachine) isCommand_Kind() {}
 
@@ -1914,6 +1930,68 @@ func (x *RecordNotice) GetNotice() *v1.Notice {
 	return nil
 }
 
+// RecordRestart records that an unreachable machine is about to be restarted through its provider. With accepted or error, it records
+// the provider's answer instead.
+type RecordRestart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Accepted      bool                   `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordRestart) Reset() {
+	*x = RecordRestart{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordRestart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordRestart) ProtoMessage() {}
+
+func (x *RecordRestart) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
+func (*RecordRestart) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RecordRestart) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordRestart) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *RecordRestart) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // AdoptMachine records the address of an existing machine that an operator is adopting.
 type AdoptMachine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1925,7 +2003,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2015,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2028,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -1981,7 +2059,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2071,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2084,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -2042,7 +2120,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2132,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2145,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -2103,7 +2181,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2193,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2206,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EndTurn) GetId() string {
@@ -2177,7 +2255,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2267,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2280,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -2294,7 +2372,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2384,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2397,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -2346,7 +2424,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2436,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2449,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -2392,7 +2470,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2404,7 +2482,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2417,7 +2495,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -2442,7 +2520,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2532,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2545,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -2515,7 +2593,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2605,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2618,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -2563,7 +2641,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2653,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2666,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -2626,7 +2704,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2716,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2729,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2704,7 +2782,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2794,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2807,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2808,7 +2886,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2898,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2911,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2869,7 +2947,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2959,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +2972,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -2929,7 +3007,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3019,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3032,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -2999,7 +3077,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3011,7 +3089,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3024,7 +3102,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetPhase) GetId() string {
@@ -3145,7 +3223,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3235,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3248,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BindKey) GetId() string {
@@ -3211,7 +3289,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3223,7 +3301,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3236,7 +3314,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Quarantine) GetId() string {
@@ -3263,7 +3341,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3353,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3366,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -3322,7 +3400,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3412,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3425,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -3401,7 +3479,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3491,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3504,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -3457,7 +3535,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3547,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3560,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Authority) GetId() string {
@@ -3536,7 +3614,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3626,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3639,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3589,7 +3667,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3679,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3692,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3665,7 +3743,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3755,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3768,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3724,7 +3802,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3814,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3827,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3770,7 +3848,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3860,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3873,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3818,7 +3896,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3908,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3921,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3881,7 +3959,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +3971,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +3984,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -3950,7 +4028,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4040,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4053,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4015,7 +4093,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4105,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4118,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -4061,7 +4139,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4151,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4164,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -4119,7 +4197,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4131,7 +4209,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4144,7 +4222,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -4168,7 +4246,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4258,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4271,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Revocation) GetId() string {
@@ -4226,7 +4304,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4316,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4329,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -4272,7 +4350,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4362,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4375,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -4324,7 +4402,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4414,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4427,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -4370,7 +4448,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4382,7 +4460,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4395,7 +4473,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BootStage) GetId() string {
@@ -4434,7 +4512,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +4524,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +4537,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4634,7 +4712,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +4724,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +4737,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4692,7 +4770,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4704,7 +4782,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4717,7 +4795,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4775,7 +4853,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd5\x19\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x9f\x1a\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4819,7 +4897,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnB\x04\xb0\xed\x18\x05H\x00R\tbeginTurn\x126\n" +
 	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12E\n" +
-	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x04\xb0\xed\x18\x05H\x00R\fsteerRollout\x12K\n" +
+	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x04\xb0\xed\x18\x05H\x00R\fsteerRollout\x12H\n" +
+	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12K\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x04\xb0\xed\x18\x05H\x00R\x0ereplaceMachine\x12H\n" +
 	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x04\xb0\xed\x18\x05H\x00R\rremoveMachine\x12T\n" +
 	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
@@ -4901,7 +4980,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"M\n" +
 	"\fRecordNotice\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
-	"\x06notice\x18\x02 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"8\n" +
+	"\x06notice\x18\x02 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"Q\n" +
+	"\rRecordRestart\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"8\n" +
 	"\fAdoptMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"c\n" +
@@ -5145,7 +5228,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                 // 0: raftlog.v1.Entry
 	(*Request)(nil),               // 1: raftlog.v1.Request
@@ -5165,82 +5248,83 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*CreateMachine)(nil),         // 15: raftlog.v1.CreateMachine
 	(*HandOver)(nil),              // 16: raftlog.v1.HandOver
 	(*RecordNotice)(nil),          // 17: raftlog.v1.RecordNotice
-	(*AdoptMachine)(nil),          // 18: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),     // 19: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),             // 20: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),               // 21: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),          // 22: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),        // 23: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),         // 24: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),            // 25: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),             // 26: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),            // 27: raftlog.v1.ExpirePool
-	(*StartRun)(nil),              // 28: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 29: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 30: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 31: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 32: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 33: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 34: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 35: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 36: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 37: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 38: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 39: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 40: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 41: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 42: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 43: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 44: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 45: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 46: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 47: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 48: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 49: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 50: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 51: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 52: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 53: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 54: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 55: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 56: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 57: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 58: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 59: raftlog.v1.AppliedRequest
-	nil,                           // 60: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                           // 61: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 62: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 63: provisionr.v1.Caller
-	(*v1.Version)(nil),            // 64: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),       // 65: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),            // 66: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 67: provisionr.v1.Object
-	(*v1.Member)(nil),             // 68: provisionr.v1.Member
-	(*v1.PinnedImage)(nil),        // 69: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),               // 70: provisionr.v1.Undo
-	(*v1.Notice)(nil),             // 71: provisionr.v1.Notice
-	(*v1.Failure)(nil),            // 72: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),        // 73: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),      // 74: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),        // 75: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 76: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 77: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 78: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 79: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 80: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 81: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 82: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 83: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 84: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 85: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 86: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 87: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),          // 88: provisionr.v1.JobStatus
+	(*RecordRestart)(nil),         // 18: raftlog.v1.RecordRestart
+	(*AdoptMachine)(nil),          // 19: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),     // 20: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),             // 21: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),               // 22: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),          // 23: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),        // 24: raftlog.v1.ReplaceMachine
+	(*RemoveMachine)(nil),         // 25: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),            // 26: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),             // 27: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),            // 28: raftlog.v1.ExpirePool
+	(*StartRun)(nil),              // 29: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),           // 30: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),            // 31: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),            // 32: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),              // 33: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),           // 34: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),              // 35: raftlog.v1.SetPhase
+	(*BindKey)(nil),               // 36: raftlog.v1.BindKey
+	(*Quarantine)(nil),            // 37: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),           // 38: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),         // 39: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),           // 40: raftlog.v1.RecordEvent
+	(*Authority)(nil),             // 41: raftlog.v1.Authority
+	(*PutAuthority)(nil),          // 42: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),             // 43: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),          // 44: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),            // 45: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),         // 46: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),             // 47: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),           // 48: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),             // 49: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),          // 50: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),          // 51: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),       // 52: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),            // 53: raftlog.v1.Revocation
+	(*Revoke)(nil),                // 54: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),      // 55: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),         // 56: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),             // 57: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),        // 58: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 59: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),        // 60: raftlog.v1.AppliedRequest
+	nil,                           // 61: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                           // 62: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil), // 63: google.protobuf.Timestamp
+	(*v1.Caller)(nil),             // 64: provisionr.v1.Caller
+	(*v1.Version)(nil),            // 65: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),       // 66: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),            // 67: provisionr.v1.Cluster
+	(*v1.Object)(nil),             // 68: provisionr.v1.Object
+	(*v1.Member)(nil),             // 69: provisionr.v1.Member
+	(*v1.PinnedImage)(nil),        // 70: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),               // 71: provisionr.v1.Undo
+	(*v1.Notice)(nil),             // 72: provisionr.v1.Notice
+	(*v1.Failure)(nil),            // 73: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),        // 74: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),      // 75: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),        // 76: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),            // 77: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),         // 78: provisionr.v1.MachineRun
+	(*v1.Event)(nil),              // 79: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),     // 80: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),      // 81: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                 // 82: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),       // 83: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),        // 84: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),              // 85: provisionr.v1.Proof
+	(*v1.Facts)(nil),              // 86: provisionr.v1.Facts
+	(*v1.Secret)(nil),             // 87: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),            // 88: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),          // 89: provisionr.v1.JobStatus
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	62,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	63,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	63,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	64,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -5249,115 +5333,116 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	13,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	14,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	15,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	33,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	34,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	35,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	36,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	37,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	38,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	39,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	41,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	43,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	49,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	50,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	51,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	54,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	55,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	56,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	34,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	35,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	36,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	37,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	38,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	39,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	40,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	42,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	44,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	50,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	51,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	52,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	55,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	56,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	57,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	16,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
 	17,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	18,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	46,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	47,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	44,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	45,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	19,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	47,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	48,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	45,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	46,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	9,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	19,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	20,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	21,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	22,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	23,  // 38: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	24,  // 39: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	8,   // 40: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	53,  // 41: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	4,   // 42: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	28,  // 43: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	30,  // 44: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	31,  // 45: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	32,  // 46: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	29,  // 47: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	25,  // 48: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	26,  // 49: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	27,  // 50: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	10,  // 51: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	11,  // 52: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	3,   // 53: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	64,  // 54: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	65,  // 55: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	66,  // 56: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	67,  // 57: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	68,  // 58: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	69,  // 59: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	67,  // 60: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	70,  // 61: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	71,  // 62: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	62,  // 63: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	62,  // 64: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	72,  // 65: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	73,  // 66: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	60,  // 67: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	74,  // 68: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	75,  // 69: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	62,  // 70: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	76,  // 71: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	77,  // 72: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	78,  // 73: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	79,  // 74: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	80,  // 75: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	62,  // 76: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	81,  // 77: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	81,  // 78: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	62,  // 79: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	82,  // 80: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	62,  // 81: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	72,  // 82: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	72,  // 83: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	83,  // 84: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	84,  // 85: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	78,  // 86: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	85,  // 87: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	62,  // 88: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	78,  // 89: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	62,  // 90: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	40,  // 91: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	61,  // 92: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	42,  // 93: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	86,  // 94: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	87,  // 95: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	87,  // 96: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	86,  // 97: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	62,  // 98: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	62,  // 99: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	48,  // 100: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	62,  // 101: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	52,  // 102: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	58,  // 103: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	66,  // 104: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	67,  // 105: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	84,  // 106: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	40,  // 107: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	42,  // 108: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	48,  // 109: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	59,  // 110: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	52,  // 111: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	64,  // 112: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	64,  // 113: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	88,  // 114: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	115, // [115:115] is the sub-list for method output_type
-	115, // [115:115] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	20,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	21,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	22,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	23,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	18,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	24,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	25,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	8,   // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	54,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	4,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	29,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	31,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	32,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	33,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	30,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	26,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	27,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	28,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	10,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	11,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	3,   // 54: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	65,  // 55: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	66,  // 56: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	67,  // 57: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	68,  // 58: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	69,  // 59: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	70,  // 60: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	68,  // 61: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	71,  // 62: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	72,  // 63: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	63,  // 64: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	63,  // 65: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	73,  // 66: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	74,  // 67: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	61,  // 68: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	75,  // 69: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	76,  // 70: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	63,  // 71: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	77,  // 72: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	78,  // 73: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	79,  // 74: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	80,  // 75: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	81,  // 76: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	63,  // 77: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	82,  // 78: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	82,  // 79: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	63,  // 80: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	83,  // 81: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	63,  // 82: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	73,  // 83: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	73,  // 84: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	84,  // 85: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	85,  // 86: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	79,  // 87: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	86,  // 88: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	63,  // 89: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	79,  // 90: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	63,  // 91: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	41,  // 92: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	62,  // 93: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	43,  // 94: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	87,  // 95: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	88,  // 96: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	88,  // 97: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	87,  // 98: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	63,  // 99: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	63,  // 100: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	49,  // 101: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	63,  // 102: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	53,  // 103: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	59,  // 104: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	67,  // 105: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	68,  // 106: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	85,  // 107: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	41,  // 108: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	43,  // 109: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	49,  // 110: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	60,  // 111: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	53,  // 112: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	65,  // 113: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	65,  // 114: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	89,  // 115: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	116, // [116:116] is the sub-list for method output_type
+	116, // [116:116] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -5400,6 +5485,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_BeginTurn)(nil),
 		(*Command_EndTurn)(nil),
 		(*Command_SteerRollout)(nil),
+		(*Command_RecordRestart)(nil),
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
 		(*Command_InitializeService)(nil),
@@ -5416,9 +5502,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordAccount)(nil),
 		(*Command_PinImage)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[57].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[58].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -5436,7 +5522,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -25,7 +25,7 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 			if !abandoned(id) {
 				continue
 			}
-			err := s.revive(ctx, id, abandoned, start)
+			err := s.start(ctx, id, abandoned, start)
 			switch {
 			case ctx.Err() != nil:
 			case err == nil:
@@ -41,14 +41,15 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 	}
 }
 
-func (s *Store) revive(ctx context.Context, id string, abandoned func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) error {
+// start calls start under a machine's lock, if it is still due then.
+func (s *Store) start(ctx context.Context, id string, due func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) error {
 	lock, err := s.Lock(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer lock.Release()
 	request, err := s.Request(id)
-	if err != nil || request == nil || !abandoned(id) {
+	if err != nil || request == nil || !due(id) {
 		return err
 	}
 	if err := s.CheckBuried(id); err != nil {

@@ -111,6 +111,7 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 			Duplicate: func(t *testing.T, cluster, machineID string) { c.run(t, cluster)(machineID) },
 			Leftover:  c.leftover,
 			Sent:      c.sentChoice,
+			Restarts:  func(machineID string) int { return c.instancesOf(machineID)[0].Reboots },
 			Rules:     c.rules,
 			AddRule:   c.addRule,
 			NoCredentials: func(t *testing.T, cluster string) provider.Provider {

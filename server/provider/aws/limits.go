@@ -48,7 +48,8 @@ func NewLimiter(callsPerSecond float64) *provider.Limiter {
 	}
 	for _, action := range []string{
 		"AssociateAddress", "AttachVolume", "AuthorizeSecurityGroupEgress", "AuthorizeSecurityGroupIngress", "CreateSecurityGroup", "CreateTags", "CreateVolume",
-		"DeleteNetworkInterface", "DeleteSecurityGroup", "DeleteVolume", "ModifyNetworkInterfaceAttribute", "ModifyVolume", "RevokeSecurityGroupIngress",
+		"DeleteNetworkInterface", "DeleteSecurityGroup", "DeleteVolume", "ModifyNetworkInterfaceAttribute", "ModifyVolume", "RebootInstances",
+		"RevokeSecurityGroupIngress",
 	} {
 		classes[action] = mutating
 	}

@@ -2,7 +2,6 @@ package aws
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -111,7 +110,7 @@ func (p *Provider) interruptions(ctx context.Context) (map[string]*provisionrv1.
 			if r.Status == nil || !slices.Contains(interruptionCodes(), awssdk.ToString(r.Status.Code)) {
 				continue
 			}
-			notice := &provisionrv1.Notice{Kind: "spot", Message: awssdk.ToString(r.Status.Code)}
+			notice := &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: awssdk.ToString(r.Status.Code)}
 			if r.Status.UpdateTime != nil {
 				notice.At = timestamppb.New(r.Status.UpdateTime.Add(spotWarning))
 			}
@@ -145,27 +144,39 @@ func (p *Provider) scheduledEvents(ctx context.Context) (map[string]*provisionrv
 	return all, nil
 }
 
-// firstEvent returns the notice of the earliest event that is still to come.
-func firstEvent(events []types.InstanceStatusEvent) *provisionrv1.Notice {
-	var first *types.InstanceStatusEvent
-	for i, e := range events {
+// firstEvent returns the notice of the earliest event to come that takes the instance away, or else of the earliest event to come.
+func firstEvent(events []types.InstanceStatusEvent) (first *provisionrv1.Notice) {
+	for _, e := range events {
 		description := awssdk.ToString(e.Description)
 		if strings.HasPrefix(description, "[Completed]") || strings.HasPrefix(description, "[Canceled]") {
 			continue // EC2 lists past events for a week
 		}
-		if first == nil || e.NotBefore != nil && (first.NotBefore == nil || e.NotBefore.Before(*first.NotBefore)) {
-			first = &events[i]
+		notice := &provisionrv1.Notice{Kind: kindOfEvent(e.Code), Message: string(e.Code)}
+		if description != "" {
+			notice.Message += ": " + description
+		}
+		if e.NotBefore != nil {
+			notice.At = timestamppb.New(*e.NotBefore)
+		}
+		if first == nil || precedes(notice, first) {
+			first = notice
 		}
 	}
-	if first == nil {
-		return nil
+	return first
+}
+
+func precedes(a, b *provisionrv1.Notice) bool {
+	if provider.TakesAway(a) != provider.TakesAway(b) {
+		return provider.TakesAway(a)
 	}
-	notice := &provisionrv1.Notice{Kind: "maintenance", Message: string(first.Code)}
-	if d := awssdk.ToString(first.Description); d != "" {
-		notice.Message = fmt.Sprintf("%s: %s", first.Code, d)
+	return a.At != nil && (b.At == nil || a.At.AsTime().Before(b.At.AsTime()))
+}
+
+// kindOfEvent follows "Scheduled events for Amazon EC2 instances" in the EC2 User Guide. After instance-reboot, system-reboot and
+// system-maintenance, which cuts power or network briefly, the instance runs again.
+func kindOfEvent(code types.EventCode) string {
+	if code == types.EventCodeInstanceStop || code == types.EventCodeInstanceRetirement {
+		return provider.NoticeMaintenance
 	}
-	if first.NotBefore != nil {
-		notice.At = timestamppb.New(*first.NotBefore)
-	}
-	return notice
+	return provider.NoticeReboot
 }

@@ -72,12 +72,17 @@ func TestFirstEvent(t *testing.T) {
 	event := func(code types.EventCode, text string, after time.Duration) types.InstanceStatusEvent {
 		return types.InstanceStatusEvent{Code: code, Description: awssdk.String(text), NotBefore: awssdk.Time(now.Add(after))}
 	}
-	got := firstEvent([]types.InstanceStatusEvent{
-		event(types.EventCodeSystemReboot, "[Completed] reboot", -time.Hour), event(types.EventCodeInstanceRetirement, "retires", 2*time.Hour),
-		event(types.EventCodeSystemMaintenance, "power", time.Hour), event(types.EventCodeInstanceStop, "[Canceled] stop", time.Minute),
-	})
-	if got.GetMessage() != "system-maintenance: power" || !got.GetAt().AsTime().Equal(now.Add(time.Hour)) {
-		t.Errorf("the first event is %v", got)
+	past, reboot := event(types.EventCodeInstanceStop, "[Canceled] stop", time.Minute), event(types.EventCodeSystemReboot, "host", 2*time.Hour)
+	for want, events := range map[string][]types.InstanceStatusEvent{
+		"reboot system-reboot: host":               {past, reboot},
+		"reboot instance-reboot: guest":            {event(types.EventCodeInstanceReboot, "guest", time.Hour), reboot},
+		"reboot system-maintenance: power":         {reboot, event(types.EventCodeSystemMaintenance, "power", time.Hour)},
+		"maintenance instance-stop: stops":         {event(types.EventCodeInstanceStop, "stops", 3*time.Hour), reboot},
+		"maintenance instance-retirement: retires": {reboot, event(types.EventCodeInstanceRetirement, "retires", 3*time.Hour)},
+	} {
+		if got := firstEvent(events); got.GetKind()+" "+got.GetMessage() != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
 	}
 	if got := firstEvent(nil); got != nil {
 		t.Errorf("no events are %v", got)

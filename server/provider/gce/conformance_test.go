@@ -288,6 +288,7 @@ func (h *harness) suite() providertest.Config {
 				h.AddDisk(zoneA, "pv-"+strings.TrimPrefix(machineID, "m-")+"-0", labelsOf(cluster, machineID))
 			},
 			Sent: h.sent, Rules: h.rules, AddRule: h.addRule,
+			Restarts: func(machineID string) int { return h.Resets("pv-" + strings.TrimPrefix(machineID, "m-")) },
 			NoCredentials: func(t *testing.T, cluster string) provider.Provider {
 				t.Setenv("GOOGLE_APPLICATION_CREDENTIALS", filepath.Join(t.TempDir(), "none.json"))
 				return h.new(t, cluster, false)

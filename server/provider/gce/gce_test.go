@@ -248,8 +248,16 @@ func TestMaintenanceIsNoticed(t *testing.T) {
 				Type: "SCHEDULED", MaintenanceStatus: "PENDING", WindowStartTime: at.Format(time.RFC3339), WindowEndTime: at.Add(time.Hour).Format(time.RFC3339),
 			}}
 		})
-		if n := list(t, p)[0].Notice; n.GetKind() != "maintenance" || !n.GetAt().AsTime().Equal(at) || !strings.Contains(n.GetMessage(), "scheduled") {
+		if n := list(t, p)[0].Notice; n.GetKind() != "migration" || !n.GetAt().AsTime().Equal(at) || !strings.Contains(n.GetMessage(), "scheduled") {
 			t.Errorf("notice %v", n)
+		}
+		for want, restarts := range map[string]bool{"reboot": true, "maintenance": false} {
+			s.Change("pv-old", func(i *compute.Instance) {
+				i.Scheduling = &compute.Scheduling{OnHostMaintenance: "TERMINATE", AutomaticRestart: &restarts}
+			})
+			if got := list(t, p)[0].Notice.GetKind(); got != want {
+				t.Errorf("stopped for maintenance with automaticRestart %v: got %s, want %s", restarts, got, want)
+			}
 		}
 		s.Change("pv-old", func(i *compute.Instance) { i.Status, i.ResourceStatus = "TERMINATED", nil })
 		if i := list(t, p)[0]; i.State != provider.Stopped || i.Notice != nil {

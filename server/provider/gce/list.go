@@ -279,15 +279,29 @@ func spot(i *compute.Instance) bool {
 // preempted.
 func noticeOf(i *compute.Instance) *provisionrv1.Notice {
 	if spot(i) && (i.Status == "STOPPING" || i.Status == "PENDING_STOP" || i.Status == "STOPPED" || i.Status == "TERMINATED") {
-		return &provisionrv1.Notice{Kind: "spot", Message: "the spot instance is " + strings.ToLower(i.Status)}
+		return &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: "the spot instance is " + strings.ToLower(i.Status)}
 	}
 	if i.ResourceStatus == nil || i.ResourceStatus.UpcomingMaintenance == nil {
 		return nil
 	}
 	m := i.ResourceStatus.UpcomingMaintenance
-	n := &provisionrv1.Notice{Kind: "maintenance", Message: strings.ToLower(m.Type + " maintenance is " + m.MaintenanceStatus)}
+	n := &provisionrv1.Notice{Kind: kindOfMaintenance(i), Message: strings.ToLower(m.Type + " maintenance is " + m.MaintenanceStatus)}
 	if at, err := time.Parse(time.RFC3339, m.WindowStartTime); err == nil {
 		n.At = timestamppb.New(at)
 	}
 	return n
+}
+
+// kindOfMaintenance says what maintenance does to an instance (Scheduling.onHostMaintenance and automaticRestart, which default to
+// MIGRATE and true).
+func kindOfMaintenance(i *compute.Instance) string {
+	switch s := i.Scheduling; {
+	case spot(i):
+		return provider.NoticeMaintenance
+	case s == nil || s.OnHostMaintenance != "TERMINATE":
+		return provider.NoticeMigration
+	case s.AutomaticRestart == nil || *s.AutomaticRestart:
+		return provider.NoticeReboot
+	}
+	return provider.NoticeMaintenance
 }

@@ -231,6 +231,7 @@ func testReboot(t *testing.T, s *stage) {
 			_, _ = s.p.Enter(t.Context(), machineID(3), "systemctl", "reboot", "--force", "--force")
 			return nil
 		},
+		"through the provider": func(container.State) error { return s.p.Restart(t.Context(), machineID(3), "") },
 		"as after a boot of the host": func(before container.State) error {
 			return errors.Join(unix.Kill(before.Keeper.PID, unix.SIGKILL), unix.Kill(before.PID, unix.SIGKILL))
 		},

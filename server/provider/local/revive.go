@@ -8,6 +8,7 @@ import (
 	"os"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/host/network"
 	"github.com/provisionr/provisionr/server/host/process"
 )
 
@@ -21,8 +22,8 @@ func (p *Provider) abandoned(id string) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && now != recorded.Keeper
 }
 
-// restart starts an abandoned machine. Its network must be there.
-func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+// revive starts an abandoned machine. Its network must be there.
+func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 	recorded, _, err := p.recorded(request.GetMachineId())
 	if err != nil {
 		return err
@@ -38,4 +39,19 @@ func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequ
 		return err
 	}
 	return p.boot(ctx, spec, request.GetHardware())
+}
+
+// Restart implements provider.Provider: it kills the machine and boots it again. If this server dies in between, the machine is abandoned
+// and Run starts it.
+func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
+	return p.machines.Restart(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+		group, err := p.machineCgroup(machineID)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(group.Destroy(ctx), network.RemoveLink(p.linkName(machineID))); err != nil {
+			return err
+		}
+		return p.revive(ctx, request)
+	})
 }

@@ -35,7 +35,7 @@ func (p *Provider) Run(ctx context.Context) error {
 			p.log.ErrorContext(ctx, "cannot build root file system", "error", err)
 		}
 	})
-	beside.Go(func() { p.machines.Revive(ctx, p.log, p.abandoned, p.restart) })
+	beside.Go(func() { p.machines.Revive(ctx, p.log, p.abandoned, p.revive) })
 	p.networks.Serve(ctx, proxy)
 	return nil
 }

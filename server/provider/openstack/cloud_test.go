@@ -45,7 +45,7 @@ type cloudServer struct {
 	Metadata               map[string]string
 	port                   string
 	image                  string
-	devices                int
+	devices, reboots       int
 }
 
 type cloudVolume struct {
@@ -146,6 +146,13 @@ func newCloud() *cloud {
 		}
 		return refused{status: 404, why: "Instance could not be found."}
 	})
+	c.on("POST "+compute+"servers/{id}/action", 202, func(r *http.Request, body object) any {
+		if reboot, _ := body["reboot"].(object); reboot["type"] != "HARD" {
+			return refused{status: 400, why: "There is no such action."}
+		}
+		c.servers[r.PathValue("id")].reboots++
+		return nil
+	})
 	c.on("POST "+compute+"servers/{id}/os-volume_attachments", 200, c.attach)
 	c.on("GET "+volume+"volumes/detail", 200, func(*http.Request, object) any {
 		all := []object{}
@@ -160,6 +167,17 @@ func newCloud() *cloud {
 	}
 	c.on("POST "+volume+"volumes/{id}/action", 202, c.extend)
 	return c
+}
+
+func (c *cloud) restarts(machineID string) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.servers {
+		if s.Metadata[keyMachine] == machineID {
+			n += s.reboots
+		}
+	}
+	return n
 }
 
 func zones(names ...string) object {

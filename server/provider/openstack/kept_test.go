@@ -15,12 +15,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
-// TestKeptDisks runs the suite's cases about kept disks; the others have a real control plane.
+// TestKeptDisks runs the suite's cases about kept disks and restarts; the others have a real control plane.
 func TestKeptDisks(t *testing.T) {
 	c := newCloud()
 	without := map[providertest.Case]string{}
 	for _, other := range providertest.Cases() {
-		if !slices.Contains(providertest.KeptDisks(), other) {
+		if !slices.Contains(providertest.KeptDisks(), other) && other != providertest.Restart {
 			without[other] = "it has a real control plane"
 		}
 	}
@@ -29,7 +29,7 @@ func TestKeptDisks(t *testing.T) {
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "lab", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Managed: true},
 		},
-		Cloud: providertest.Controls{Fail: func(_ *testing.T, skip, calls int) {
+		Cloud: providertest.Controls{Restarts: c.restarts, Fail: func(_ *testing.T, skip, calls int) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.skip, c.fail = skip, calls

@@ -80,6 +80,14 @@ func SimControls(c *Cloud) Controls {
 			t.Fatalf("the cloud has no machine %s", machineID)
 			return nil
 		},
+		Restarts: func(machineID string) (n int) {
+			for _, i := range c.Instances() {
+				if i.MachineID == machineID {
+					n += i.Restarts
+				}
+			}
+			return n
+		},
 		Rules: func(_ *testing.T, cluster, pool string) ([]provider.FirewallRule, bool) {
 			return c.Rules(cluster, pool)
 		},

@@ -80,6 +80,8 @@ type Controls struct {
 	// Sent returns the image, type, zone, network, subnet, groups and spot setting of the machine's create request. Fields that the
 	// API lacks are empty.
 	Sent func(t *testing.T, machineID string) *provisionrv1.Choice
+	// Restarts is how often the cloud has restarted the machine. Without it, the provider's own tests must show that it does.
+	Restarts func(machineID string) int
 	// Rules reads the rules of a pool's group; not ok if there is none. Order does not matter. A source that is a group
 	// is named by its pool.
 	Rules func(t *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool)
@@ -114,6 +116,7 @@ const (
 	Cancelled        Case = "Cancelled"
 	UserDataLimit    Case = "UserDataLimit"
 	Life             Case = "Life"
+	Restart          Case = "Restart"
 	ConcurrentLaunch Case = "ConcurrentLaunch"
 	CutOffLaunch     Case = "CutOffLaunch"
 	TagIsolation     Case = "TagIsolation"

@@ -52,6 +52,7 @@ func (r *run) tests() []test {
 		{ResolveTypos, len(r.Typos) > 0, r.resolveTypos},
 		{ResolveQuota, c.Quota != nil, r.resolveQuota},
 		{Life, true, r.life},
+		{Restart, true, r.restart},
 		{ConcurrentLaunch, true, r.concurrent},
 		{CutOffLaunch, true, r.cutOff},
 		{TagIsolation, true, r.isolation},

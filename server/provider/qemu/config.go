@@ -121,7 +121,7 @@ func (p *Provider) Run(ctx context.Context) error {
 			}
 		}
 	})
-	running.Go(func() { p.machines.Revive(ctx, p.log, p.abandoned, p.restart) })
+	running.Go(func() { p.machines.Revive(ctx, p.log, p.abandoned, p.revive) })
 	p.networks.Serve(ctx, proxy)
 	return nil
 }

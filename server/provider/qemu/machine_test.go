@@ -156,20 +156,26 @@ func TestOwnImage(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	s.launch(s.p, request)
-	for deadline := time.Now().Add(time.Minute); ; {
-		console, err := s.p.Console(t.Context(), machineID(1), "")
-		if err != nil {
-			t.Fatal(err)
+	booted := func(times int) {
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+			console, err := s.p.Console(t.Context(), machineID(1), "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if strings.Count(console, "own image") == times {
+				return
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("it did not boot %d times: %q", times, console)
+			}
 		}
-		if strings.Contains(console, "own image") {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("it did not boot: %q", console)
-		}
-		time.Sleep(20 * time.Millisecond)
 	}
+	s.launch(s.p, request)
+	booted(1)
+	if err := s.p.Restart(t.Context(), machineID(1), ""); err != nil {
+		t.Fatal(err)
+	}
+	booted(2)
 }
 
 // bootSector is a PC's boot sector that writes a text to the first serial port and halts.

@@ -14,8 +14,8 @@ func (p *Provider) abandoned(id string) bool {
 	return err == nil && (at == paused || at == hostRebooted)
 }
 
-// restart starts an abandoned machine. Its network must be there.
-func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+// revive starts an abandoned machine. Its network must be there.
+func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 	// Ignore cancellation, which would leave a half-started machine.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
@@ -39,4 +39,12 @@ func (p *Provider) restart(ctx context.Context, request *provisionrv1.LaunchRequ
 		return err
 	}
 	return p.boot(ctx, n, r.Machine)
+}
+
+// Restart implements provider.Provider: it presses the machine's reset button.
+func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
+	return p.machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
+		_, err := queryQMP(ctx, p.machines.Path(machineID), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("system_reset", nil) })
+		return err
+	})
 }

@@ -132,6 +132,11 @@ func (c *client) Terminate(ctx context.Context, machineID, providerID string) er
 	return err
 }
 
+func (c *client) Restart(ctx context.Context, machineID, providerID string) error {
+	_, err := c.service().Restart(ctx, &memberv1.RestartRequest{Provider: c.name, MachineId: machineID, ProviderId: providerID})
+	return err
+}
+
 func (c *client) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	return c.service().Resolve(ctx, &memberv1.ResolveRequest{Provider: c.name, Wish: wish})
 }

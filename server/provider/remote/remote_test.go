@@ -120,6 +120,11 @@ func (s *switched) Terminate(ctx context.Context, machineID, providerID string) 
 	return s.Provider.Terminate(ctx, machineID, providerID)
 }
 
+func (s *switched) Restart(ctx context.Context, machineID, providerID string) error {
+	s.set()
+	return s.Provider.Restart(ctx, machineID, providerID)
+}
+
 func (s *switched) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	s.set()
 	return s.Provider.Resolve(ctx, w)

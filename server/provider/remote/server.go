@@ -60,6 +60,15 @@ func (s *Server) Terminate(ctx context.Context, r *memberv1.TerminateRequest) (*
 	return &memberv1.TerminateResponse{}, kinded(p.Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
+// Restart restarts a machine on this host.
+func (s *Server) Restart(ctx context.Context, r *memberv1.RestartRequest) (*memberv1.RestartResponse, error) {
+	p, err := s.providers.Provider(r.GetProvider())
+	if err != nil {
+		return nil, err
+	}
+	return &memberv1.RestartResponse{}, kinded(p.Restart(ctx, r.GetMachineId(), r.GetProviderId()))
+}
+
 // Resolve resolves a wish on this host.
 func (s *Server) Resolve(ctx context.Context, r *memberv1.ResolveRequest) (*provisionrv1.Offer, error) {
 	p, err := s.providers.Provider(r.GetProvider())

@@ -16,6 +16,7 @@ const (
 	opFind           = "find"
 	opLaunch         = "launch"
 	opTerminate      = "terminate"
+	opRestart        = "restart"
 	opPrune          = "prune"
 	opNetwork        = "network"
 	opConsole        = "console"
@@ -37,7 +38,7 @@ func EC2Limits() map[string]provider.Bucket {
 	return map[string]provider.Bucket{
 		opLaunch: {Size: 5, Rate: 2}, opTerminate: {Size: 100, Rate: 5},
 		opList: describe, opFind: describe, opNetwork: describe, opConsole: describe, opResolve: describe, opGroups: describe,
-		opDisks: describe, opPrune: mutate, opFirewall: mutate, opDeleteFirewall: mutate, opAttach: mutate, opDeleteDisk: mutate,
+		opDisks: describe, opRestart: mutate, opPrune: mutate, opFirewall: mutate, opDeleteFirewall: mutate, opAttach: mutate, opDeleteDisk: mutate,
 	}
 }
 

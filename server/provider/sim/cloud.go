@@ -85,6 +85,8 @@ type Machine struct {
 	Request  *provisionrv1.LaunchRequest
 	UserData []byte
 	Address  netip.Addr
+	// Restarted receives a value when the provider restarts the machine. Boot goes on, because it has the machine's disk.
+	Restarted <-chan struct{}
 }
 
 // Instance is a machine of a Cloud.
@@ -96,16 +98,19 @@ type Instance struct {
 	Console  string
 	// Reclaimed is when a spot machine is taken back; the zero time says not yet.
 	Reclaimed time.Time
+	// Restarts counts how often the provider has restarted it.
+	Restarts int
 
 	// Lists show the instance from visible until hidden.
 	visible, hidden time.Time
 	// stop cancels the instance's Boot call, if any.
-	stop    context.CancelFunc
-	reclaim *time.Timer
+	stop      context.CancelFunc
+	reclaim   *time.Timer
+	restarted chan struct{}
 }
 
 // SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
-// op afterwards. The ops are list, find, launch, terminate, prune, network, console, resolve, groups, firewall, delete-firewall,
+// op afterwards. The ops are list, find, launch, terminate, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
 // disks, attach and delete-disk. Nil removes it. F must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
 	c.mu.Lock()

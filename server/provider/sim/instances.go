@@ -85,7 +85,8 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 	if c.Boot != nil {
 		var ctx context.Context
 		ctx, i.stop = context.WithCancel(context.Background())
-		machine := Machine{Request: proto.CloneOf(i.Request), UserData: i.UserData, Address: address}
+		i.restarted = make(chan struct{}, 1)
+		machine := Machine{Request: proto.CloneOf(i.Request), UserData: i.UserData, Address: address, Restarted: i.restarted}
 		c.machines.Go(func() { c.runMachine(ctx, i, machine) })
 	}
 	return i

@@ -113,6 +113,22 @@ func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
 	})
 }
 
+// Restart implements provider.Provider.
+func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
+	return p.call(ctx, opRestart, machineID, func() error {
+		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
+		if len(there) == 0 {
+			return provider.Errorf(provider.NotFound, "no machine %q", machineID)
+		}
+		there[0].Restarts++
+		select {
+		case there[0].restarted <- struct{}{}:
+		default: // It has yet to act on the last one.
+		}
+		return nil
+	})
+}
+
 // Prune implements provider.Provider.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	return p.call(ctx, opPrune, machineID, func() error {

@@ -87,6 +87,7 @@ func TestConformance(t *testing.T) {
 			providertest.Pagination, providertest.BrokenList, providertest.Throttling, providertest.NoCallUnlimited,
 			providertest.MissingCredentials, providertest.RefusedCredentials,
 		},
+		"the provider has no access to the machines":                       {providertest.Restart},
 		"nothing is called that could be cut off":                          {providertest.Cancelled},
 		"a machine is one record: there is neither leftover nor duplicate": {providertest.OrphanSweep, providertest.DuplicatesPruned},
 		"the disks are those that the machine has":                         providertest.KeptDisks(),

@@ -124,3 +124,8 @@ func (p *Provider) Console(_ context.Context, machineID, _ string) (string, erro
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{Adopted: true, UserDataLimit: userDataLimit}
 }
+
+// Restart implements provider.Provider. It always fails, because the provider has no access to its machines.
+func (p *Provider) Restart(_ context.Context, machineID, _ string) error {
+	return provider.Errorf(provider.Invalid, "cannot restart machine %s: a static provider has no access to its machines", machineID)
+}

@@ -185,6 +185,13 @@ func (m mortal) Terminate(ctx context.Context, machineID, providerID string) err
 	return m.Provider.Terminate(ctx, machineID, providerID)
 }
 
+func (m mortal) Restart(ctx context.Context, machineID, providerID string) error {
+	if err := m.s.alive(); err != nil {
+		return err
+	}
+	return m.Provider.Restart(ctx, machineID, providerID)
+}
+
 func (m mortal) Prune(ctx context.Context, machineID, keep string) error {
 	if err := m.s.alive(); err != nil {
 		return err

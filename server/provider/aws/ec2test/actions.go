@@ -7,6 +7,7 @@ func ec2Actions() map[string]handler {
 		"DescribeInstances":               typed(describeInstances),
 		"DescribeInstanceStatus":          typed(describeStatus),
 		"TerminateInstances":              typed(terminateInstances),
+		"RebootInstances":                 typed(rebootInstances),
 		"GetConsoleOutput":                typed(consoleOutput),
 		"DescribeSpotInstanceRequests":    typed(describeSpot),
 		"DescribeImages":                  typed(describeImages),

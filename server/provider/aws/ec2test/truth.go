@@ -30,6 +30,8 @@ type Instance struct {
 	Launched   time.Time
 	// Terminated is when it reached that state; zero before.
 	Terminated time.Time
+	// Reboots counts the calls of RebootInstances.
+	Reboots int
 }
 
 // Alive says whether the instance is neither shutting down nor terminated.

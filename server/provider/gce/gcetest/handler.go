@@ -216,8 +216,8 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	}
 	handler := map[string]func(*call) (any, *apiError){
 		"compute.instances.insert": s.insertInstance, "compute.instances.get": s.getInstance, "compute.instances.delete": s.deleteInstance,
-		"compute.instances.getSerialPortOutput": s.serialPort,
-		"compute.instances.list":                s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
+		"compute.instances.getSerialPortOutput": s.serialPort, "compute.instances.reset": s.resetInstance,
+		"compute.instances.list": s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
 		"compute.disks.get": s.getDisk, "compute.disks.list": s.listDisks, "compute.disks.aggregatedList": s.aggregateDisks, "compute.disks.delete": s.deleteDisk, "compute.disks.resize": s.resizeDisk,
 		"compute.zoneOperations.get": s.operation, "compute.globalOperations.get": s.operation,
 		"compute.firewalls.insert": s.insertFirewall, "compute.firewalls.patch": s.patchFirewall, "compute.firewalls.get": s.getFirewall,

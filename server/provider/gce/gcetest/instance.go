@@ -19,6 +19,7 @@ type instance struct {
 	zone             string
 	created, deleted time.Time
 	deleting         bool
+	resets           int
 	serialPort       string
 	request          *compute.Instance
 	body             map[string]any
@@ -265,6 +266,31 @@ func (s *Server) deleteInstance(c *call) (any, *apiError) {
 	}
 	s.remember(c, o)
 	return o.Operation, nil
+}
+
+// resetInstance counts a reset. The instance stays RUNNING throughout.
+func (s *Server) resetInstance(c *call) (any, *apiError) {
+	i, failed := s.lookUp(c)
+	if failed != nil {
+		return nil, failed
+	}
+	if i.Status != "RUNNING" {
+		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", i.SelfLink[len(linkBase):])
+	}
+	i.resets++
+	return s.start(c.now, "reset", "zones/"+i.zone, i.SelfLink, i.Id, "").Operation, nil
+}
+
+// Resets returns how often the instances of a name were reset.
+func (s *Server) Resets(name string) (n int) {
+	s.locked(func() {
+		for _, i := range s.instances {
+			if i.Name == name {
+				n += i.resets
+			}
+		}
+	})
+	return n
 }
 
 // remove ends an instance and the disks that go with it.
