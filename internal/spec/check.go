@@ -11,9 +11,12 @@ import (
 
 // ValidateAll checks a set of objects, and their references to each other and to existing objects.
 func ValidateAll(objects []*provisionrv1.Object, options Options) error {
-	docs := make([]*document, 0, len(objects))
+	if len(objects) > maxObjects {
+		return Problems{tooManyObjects("")}.err()
+	}
+	docs, left := make([]*document, 0, len(objects)), newAllowance(nil, options)
 	for _, o := range objects {
-		d := &document{object: o, failed: map[string]bool{}}
+		d := &document{object: o, left: left, failed: map[string]bool{}}
 		if Message(o) == nil || !Message(o).ProtoReflect().IsValid() {
 			d.object = nil
 			d.complain("", "one of "+list(Kinds()), "the object has no kind")
@@ -22,19 +25,24 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 		}
 		docs = append(docs, d)
 	}
-	return check(docs, options).err()
+	return left.verdict(check(docs, options, left))
 }
 
-// check validates decoded documents and returns all their problems.
-func check(docs []*document, options Options) Problems {
-	var all Problems
-	for _, d := range docs {
-		if d.object != nil {
-			checkAnnotations(d)
-			checkKindRules(d)
+// check validates decoded documents and returns all their problems. The annotations of all documents come first, because they bound
+// the lists that the other rules work through.
+func check(docs []*document, options Options, left *allowance) Problems {
+	left.templates.Operations += len(docs) * objectOperations
+	for _, rules := range []func(*document){checkAnnotations, checkKindRules} {
+		for _, d := range docs {
+			if d.object != nil && !left.stopped() {
+				rules(d)
+			}
 		}
 	}
-	checkSet(docs, options)
+	if !left.stopped() {
+		checkSet(docs, options)
+	}
+	var all Problems
 	for _, d := range docs {
 		all = append(all, d.problems...)
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/provisionr/provisionr/internal/tmpl"
 )
 
+// maxPath repeats the limit of File.path.
+const maxPath = 1024
+
 // claim records which entry of a pool writes a path.
 type claim struct {
 	where, what string
@@ -23,7 +26,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 	var order []string
 	claims := map[string]claim{}
 	put := func(where, file, what string, leaf bool) {
-		if file == "" || file[0] != '/' {
+		if file == "" || file[0] != '/' || len(file) > maxPath {
 			return
 		}
 		clean := path.Clean(file)
@@ -55,7 +58,8 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		put(at("spec.filesystems", i), f.Path, "a file system", false)
 	}
 	for _, file := range order {
-		for dir := path.Dir(file); len(dir) > 1; dir = path.Dir(dir) {
+		for end := strings.LastIndexByte(file, '/'); end > 0; end = strings.LastIndexByte(file[:end], '/') {
+			dir := file[:end]
 			if above, ok := claims[dir]; ok && above.leaf {
 				d.complain(join(claims[file].where, "path"), "", "%s is below %s, which is %s", file, dir, above.what)
 				break
@@ -66,9 +70,10 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 
 func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	data := tmpl.Sample(pool, "provisionr.internal", int(maxSize(spec)), spec.Variables)
+	generated := generatedPaths(spec)
 	for i, f := range spec.Files {
 		p := at("spec.files", i)
-		checkPath(d, join(p, "path"), f.Path, spec)
+		checkPath(d, join(p, "path"), f.Path, generated)
 		if f.Absent && (f.Mode != "" && f.Mode != defaultMode || f.Owner != "" && f.Owner != root || f.Group != "" && f.Group != root) {
 			d.complain(p, "remove mode, owner and group", "an absent file has no mode, owner or group")
 		}
@@ -79,7 +84,7 @@ func checkFiles(d *document, pool string, spec *provisionrv1.PoolSpec) {
 		if f.Secret != "" {
 			checkLabel(d, join(p, "secret"), f.Secret, "secret")
 		}
-		if f.Template != nil {
+		if f.Template != nil && !d.left.stopped() {
 			checkTemplate(d, join(p, "template"), f.GetTemplate(), data)
 			for _, name := range tmpl.Pools(f.GetTemplate()) {
 				checkLabel(d, join(p, "template"), name, "pool")
@@ -108,7 +113,6 @@ func managedPaths() map[string]string {
 		"/etc/machine-id":         "each machine generates its own",
 		"/etc/ssh/sshd_config.d/10-provisionr.conf":    "declare settings in spec.ssh.settings",
 		"/etc/systemd/system/provisionr-agent.service": "the agent needs it: use another path",
-		"/etc/tmpfiles.d/provisionr-hugepages.conf":    "set spec.transparentHugePages",
 		"/usr/sbin/policy-rc.d":                        "the agent needs it: use another path",
 	}
 }
@@ -118,7 +122,7 @@ func reservedDirectories() []string {
 	return []string{"/etc/provisionr", "/var/lib/provisionr-agent", "/usr/local/lib/provisionr", "/etc/systemd/system/provisionr-agent.service.d", "/etc/ssh/provisionr_principals", "/proc", "/sys", "/dev", "/run", "/boot"}
 }
 
-func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
+func checkPath(d *document, where, file string, generated map[string]string) {
 	if file == "" || file[0] != '/' {
 		return // left to the annotated rule
 	}
@@ -141,41 +145,44 @@ func checkPath(d *document, where, file string, spec *provisionrv1.PoolSpec) {
 			return
 		}
 	}
-	for _, r := range spec.Repositories {
-		if file == "/etc/apt/sources.list.d/"+r.Name+".sources" || file == "/etc/yum.repos.d/"+r.Name+".repo" {
-			d.complain(where, "remove it", "%s is generated for repository %s", file, r.Name)
+	if origin := cmp.Or(generated[file], generated[path.Dir(file)+"/"]); origin != "" {
+		d.complain(where, "remove it", "%s is generated %s", file, origin)
+	}
+}
+
+// generatedPaths maps the files that a pool's other fields produce to their origin. A final slash stands for all files of a directory.
+func generatedPaths(spec *provisionrv1.PoolSpec) map[string]string {
+	generated := map[string]string{}
+	add := func(given bool, origin string, files ...string) {
+		for _, file := range files {
+			if given && generated[file] == "" {
+				generated[file] = origin
+			}
 		}
+	}
+	for _, r := range spec.Repositories {
+		add(true, "for repository "+r.Name, "/etc/apt/sources.list.d/"+r.Name+".sources", "/etc/yum.repos.d/"+r.Name+".repo")
 	}
 	for _, s := range spec.Services {
 		unit := "/etc/systemd/system/" + UnitName(s.Name)
-		if s.Content != nil && file == unit || s.Override != nil && path.Dir(file) == unit+".d" || s.Masked && file == unit {
-			d.complain(where, "remove it", "%s is generated for service %s", file, s.Name)
-		}
+		add(s.Content != nil || s.Masked, "for service "+s.Name, unit)
+		add(s.Override != nil, "for service "+s.Name, unit+".d/")
 	}
 	for _, u := range spec.Users {
-		if len(u.Limits) > 0 && file == LimitsFile(u.Name) {
-			d.complain(where, "remove it", "%s is generated from the limits of account %s", file, u.Name)
-		}
+		add(len(u.Limits) > 0, "from the limits of account "+u.Name, LimitsFile(u.Name))
 	}
-	for _, also := range []struct {
-		file, field string
-		given       bool
-	}{
-		{"/etc/timezone", "timezone", spec.Timezone != ""}, {"/etc/localtime", "timezone", spec.Timezone != ""},
-		{"/etc/default/locale", "locale", spec.Locale != ""}, {"/etc/locale.conf", "locale", spec.Locale != ""},
-		{"/etc/locale.gen", "locale", spec.Locale != ""},
-		{"/etc/fstab", "filesystems", len(spec.Filesystems) > 0}, {"/etc/fstab", "swap", spec.Swap != nil},
-	} {
-		if also.given && file == also.file {
-			d.complain(where, "remove it", "%s is generated from spec.%s", file, also.field)
-		}
-	}
+	add(spec.Timezone != "", "from spec.timezone", "/etc/timezone", "/etc/localtime")
+	add(spec.Locale != "", "from spec.locale", "/etc/default/locale", "/etc/locale.conf", "/etc/locale.gen")
+	add(len(spec.Filesystems) > 0, "from spec.filesystems", "/etc/fstab")
+	add(spec.Swap != nil, "from spec.swap", "/etc/fstab")
+	add(spec.TransparentHugePages != "", "from spec.transparentHugePages", "/etc/tmpfiles.d/provisionr-hugepages.conf")
+	return generated
 }
 
 // checkTemplate checks a template, and maps the position of an error to the manifest if possible.
 func checkTemplate(d *document, p, text string, data tmpl.Data) {
-	err := tmpl.Check(text, data)
-	if err == nil || d.hasProblem(p) {
+	err := d.left.templates.Check(text, data)
+	if err == nil || d.overBudget(p) || d.hasProblem(p) {
 		return
 	}
 	const hint = "see docs/templates.md"

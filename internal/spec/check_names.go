@@ -112,17 +112,19 @@ func checkLoops(d *document, path, domain string, records []*provisionrv1.Static
 			targets[absolute(r.GetName(), domain)] = absolute(r.GetCname(), domain)
 		}
 	}
+	// Each name is visited once: a walk that meets a name of its own has found a loop.
+	walk, looping := map[string]int{}, map[string]bool{}
 	for i, r := range records {
 		start := absolute(r.GetName(), domain)
 		name := start
-		for range len(targets) {
-			if name = targets[name]; name == "" {
-				break
-			}
-			if name == start {
-				d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", show(r.GetName()))
-				break
-			}
+		for ; name != "" && walk[name] == 0; name = targets[name] {
+			walk[name] = i + 1
+		}
+		for ; walk[name] == i+1 && !looping[name]; name = targets[name] {
+			looping[name] = true
+		}
+		if looping[start] {
+			d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", show(r.GetName()))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
 	// A time zone exists wherever a manifest is read, also where the system has none.
 	_ "time/tzdata"
 

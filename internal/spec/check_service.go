@@ -26,20 +26,7 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		return "name", UnitName(services[i].Name)
 	})
-	var files []string
-	unfollowed := map[string]string{}
-	for _, f := range spec.Files {
-		switch {
-		case f.Absent:
-			continue
-		case f.Directory:
-			unfollowed[f.Path] = "is a directory in which this pool has no files"
-		case path.IsAbs(f.Link) || strings.HasPrefix(path.Clean(f.Link), ".."):
-			unfollowed[f.Path] = "is a link out of its directory, which is not followed"
-		}
-		files = append(files, f.Path)
-	}
-	followed := func(f string) bool { return slices.Contains(files, f) && unfollowed[f] == "" }
+	restarts := restartSources(spec)
 	for i, s := range services {
 		p := at("spec.services", i)
 		if UnitName(s.Name) == "provisionr-agent.service" {
@@ -49,17 +36,59 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 		checkStartup(d, p, s, spec)
 		d.unique(join(p, "restartOn"), len(s.RestartOn), func(j int) (string, string) { return "", s.RestartOn[j] })
 		for j, file := range s.RestartOn {
-			within := strings.TrimSuffix(file, "/") + "/"
-			switch {
-			case followed(file), slices.ContainsFunc(files, func(f string) bool { return strings.HasPrefix(f, within) && followed(f) }):
-			case slices.ContainsFunc(spec.Downloads, func(v *provisionrv1.Download) bool { return v.Path == file }):
-			case unfollowed[file] != "":
-				d.complain(at(join(p, "restartOn"), j), "name the files that the service reads", "%s %s", show(file), unfollowed[file])
-			default:
-				hint := cmp.Or(didYouMean(file, files), "declare it in spec.files")
-				d.complain(at(join(p, "restartOn"), j), hint, "%s is not a file of this pool", show(file))
-			}
+			restarts.check(d, at(join(p, "restartOn"), j), file)
 		}
+	}
+}
+
+// sources are the paths that a service's restartOn can name.
+type sources struct {
+	// files are the pool's files. downloads holds the paths of its downloads.
+	files     []string
+	downloads map[string]bool
+	// followed are the files whose changes the agent sees, sorted. unfollowed says why it does not see those of the others.
+	followed   []string
+	unfollowed map[string]string
+}
+
+func restartSources(spec *provisionrv1.PoolSpec) *sources {
+	s := &sources{downloads: map[string]bool{}, unfollowed: map[string]string{}}
+	for _, f := range spec.Files {
+		switch {
+		case f.Absent:
+			continue
+		case f.Directory:
+			s.unfollowed[f.Path] = "is a directory in which this pool has no files"
+		case path.IsAbs(f.Link) || strings.HasPrefix(path.Clean(f.Link), ".."):
+			s.unfollowed[f.Path] = "is a link out of its directory, which is not followed"
+		default:
+			s.followed = append(s.followed, f.Path)
+		}
+		s.files = append(s.files, f.Path)
+	}
+	slices.Sort(s.followed)
+	for _, v := range spec.Downloads {
+		s.downloads[v.Path] = true
+	}
+	return s
+}
+
+// check checks the entry of restartOn at p.
+func (s *sources) check(d *document, p, file string) {
+	_, followed := slices.BinarySearch(s.followed, file)
+	within := strings.TrimSuffix(file, "/") + "/"
+	next, _ := slices.BinarySearch(s.followed, within)
+	holdsFollowed := next < len(s.followed) && strings.HasPrefix(s.followed[next], within)
+	switch {
+	case followed, holdsFollowed, s.downloads[file]:
+	case s.unfollowed[file] != "":
+		d.complain(p, "name the files that the service reads", "%s %s", show(file), s.unfollowed[file])
+	default:
+		hint := "declare it in spec.files"
+		if d.left.searches++; d.left.searches <= maxSearches {
+			hint = cmp.Or(didYouMean(file, s.files), hint)
+		}
+		d.complain(p, hint, "%s is not a file of this pool", show(file))
 	}
 }
 
@@ -74,9 +103,6 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		case s.Content != nil || s.Override != nil:
 			d.complain(join(p, "masked"), "remove masked, or content and override", "a masked unit has no content")
 		}
-	}
-	if name := UnitName(s.Name); strings.Contains(name, "@.") && s.Content == nil && s.Override == nil && !s.Masked {
-		d.complain(join(p, "name"), "list an instance, for example "+strings.Replace(name, "@.", "@1.", 1), "%s is a template unit, which cannot be started", show(s.Name))
 	}
 	if s.Content != nil && s.Override != nil {
 		d.complain(join(p, "override"), "move the settings into content", "cannot be combined with content")

@@ -64,9 +64,10 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 }
 
 func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
+	generated := generatedPaths(spec)
 	for i, v := range spec.Downloads {
 		p := at("spec.downloads", i)
-		checkPath(d, join(p, "path"), v.Path, spec)
+		checkPath(d, join(p, "path"), v.Path, generated)
 		d.unique(join(p, "urls"), len(v.Urls), func(j int) (string, string) { return "", v.Urls[j] })
 		for j, url := range v.Urls {
 			checkLine(d, at(join(p, "urls"), j), url)

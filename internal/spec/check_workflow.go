@@ -76,7 +76,7 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 }
 
 func (f *flow) text(path, text string) {
-	_, err := tmpl.Text(text, f.data, func(reference string) (string, error) {
+	_, err := f.left.templates.Text(text, f.data, func(reference string) (string, error) {
 		step, _, _ := strings.Cut(reference, ".")
 		if !f.before[step] {
 			return "", errs.New(errs.Invalid, "there is no step %s before this one", step)
@@ -84,7 +84,7 @@ func (f *flow) text(path, text string) {
 		return "1", nil
 	})
 	var fault *tmpl.Error
-	if errors.As(err, &fault) {
+	if errors.As(err, &fault) && !f.overBudget(path) {
 		f.complain(path, "for example {{ .Params.pool }} or {{ output \"step\" }}", "%s", fault.Message)
 	}
 }

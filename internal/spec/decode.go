@@ -9,10 +9,6 @@ import (
 )
 
 const (
-	// maxNodes and maxDepth bound a document after alias expansion.
-	maxNodes = 200_000
-	maxDepth = 64
-
 	nullTag  = "!!null"
 	strTag   = "!!str"
 	intTag   = "!!int"
@@ -94,7 +90,7 @@ func (d *decoder) unknownKind(name string) {
 
 // resolveAlias resolves YAML aliases and counts nodes. If a limit is exceeded, it records a problem and returns nil.
 func (d *decoder) resolveAlias(node *yaml.Node, path string) *yaml.Node {
-	if d.full {
+	if d.full || !d.expand(where(node), path, 1, 0) {
 		return nil
 	}
 	for hops := 0; node.Kind == yaml.AliasNode; hops++ {
@@ -122,7 +118,7 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 		return
 	}
 	seen := map[string]position{}
-	for i := 0; i+1 < len(node.Content); i += 2 {
+	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
 		if !d.key(key, value, path, seen, func(name string) string { return join(path, name) }) {
 			continue
@@ -243,13 +239,13 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 		return
 	}
 	entries, seen := m.Mutable(f).Map(), map[string]position{}
-	for i := 0; i+1 < len(node.Content); i += 2 {
+	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
 		if !d.key(key, value, path, seen, func(name string) string { return under(path, name) }) {
 			continue
 		}
 		p := under(path, key.Value)
-		if value = d.resolveAlias(value, p); value == nil {
+		if value = d.resolveAlias(value, p); value == nil || !d.expand(where(key), p, 0, len(key.Value)+len(value.Value)) {
 			return
 		}
 		if v, ok := d.scalar(value, f.MapValue(), p); ok {
@@ -260,6 +256,9 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 
 // value decodes a message or a scalar; empty makes an empty message.
 func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor) protoreflect.Value, f protoreflect.FieldDescriptor, path string, depth int) (protoreflect.Value, bool) {
+	if !d.expand(where(node), path, 0, len(node.Value)) {
+		return protoreflect.Value{}, false
+	}
 	if f.Message() == nil {
 		return d.scalar(node, f, path)
 	}

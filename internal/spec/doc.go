@@ -8,8 +8,8 @@
 // Checks run in a fixed order: YAML syntax, structure and types, protovalidate annotations, the rules in this package, and
 // references between objects. A field that fails one step is not reported again by a later one.
 //
-// The package does no I/O and reads no clock. Input is limited to 8 MiB per file, 1000 objects, 200,000 nodes after alias
-// expansion, and 64 levels of nesting.
+// The package does no I/O and reads no clock. A manifest that exceeds one of the [Limits], or a field's limit of items or bytes, is
+// checked no further.
 package spec
 
 //go:generate go run ./schemagen ../..

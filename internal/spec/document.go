@@ -28,10 +28,12 @@ type document struct {
 	// misspelt holds the messages with an unknown field. A missing field there is probably the same mistake.
 	misspelt map[string]bool
 	problems Problems
+	// left is shared by the documents of a manifest.
+	left *allowance
 }
 
-func newDocument(file string) *document {
-	return &document{file: file, places: map[string]place{}, failed: map[string]bool{}, misspelt: map[string]bool{}}
+func newDocument(file string, left *allowance) *document {
+	return &document{file: file, left: left, places: map[string]place{}, failed: map[string]bool{}, misspelt: map[string]bool{}}
 }
 
 // complain records a problem at the path's value or, if the path is not in the text, at the key of its nearest parent.
@@ -52,6 +54,9 @@ func (d *document) notEmpty(path string, items int, hint string) {
 
 func (d *document) complainAt(at position, path, hint, format string, args ...any) {
 	d.failed[path] = true
+	if d.left.found++; d.left.found > maxFound {
+		return
+	}
 	p := Problem{File: d.file, Line: at.line, Column: at.column, Path: path, Message: fmt.Sprintf(format, args...), Hint: hint}
 	if d.object != nil {
 		p.Object = KindOf(d.object) + "/" + Name(d.object)

@@ -14,20 +14,26 @@ var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", 
 // problem points to the line that caused it.
 type ancestors map[string]*yaml.Node
 
-// extend resolves spec.extends in a document and remembers the result. An unknown name stays, for checkPool to report.
-func (a ancestors) extend(root *yaml.Node) {
+// extend resolves spec.extends in a document and remembers the result. An unknown name stays, for checkPool to report. It
+// returns how many nodes it visited.
+func (a ancestors) extend(root *yaml.Node) (visited int) {
 	spec := child(root, "spec")
 	if child(root, "kind").Value != "Pool" || spec.Kind != yaml.MappingNode {
-		return
+		return 0
 	}
 	if name := child(spec, "extends").Value; name != "" && a[name] != nil {
 		budget := inheritance(maxNodes)
 		if merged := budget.merge(omitting(a[name], notInherited...), omitting(spec, "extends"), 0); budget > 0 {
 			*spec = *merged
 		}
+		visited = maxNodes - int(budget)
 	}
 	a[child(child(root, "metadata"), "name").Value] = spec
+	return visited
 }
+
+// mergesPerNode is how many nodes are merged in the time that decoding one takes.
+const mergesPerNode = 8
 
 // inheritance is the number of nodes that a merge may still visit. YAML aliases can make a small document arbitrarily large.
 type inheritance int

@@ -13,13 +13,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-const (
-	// maxBytes bounds one manifest file.
-	maxBytes = 8 << 20
-	// maxObjects bounds the objects of a set, as the API does.
-	maxObjects = 1000
-)
-
 // Source is one manifest file.
 type Source struct {
 	// Name is shown in errors.
@@ -33,6 +26,8 @@ type Options struct {
 	Known func(kind, name string) bool
 	// Provider looks up an existing provider. If nil, rules that depend on the provider's kind are skipped.
 	Provider func(name string) *provisionrv1.Provider
+	// Done ends the work with context.Canceled when it is closed. It may be nil.
+	Done <-chan struct{}
 }
 
 // Parse reads the manifests in a file of YAML documents and checks them. The error is of kind Invalid and wraps Problems.
@@ -46,8 +41,9 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 		docs     []*document
 		problems Problems
 	)
+	left := newAllowance(sources, options)
 	for _, s := range sources {
-		found, err := documents(s)
+		found, err := documents(s, left)
 		docs = append(docs, found...)
 		problems = append(problems, err...)
 	}
@@ -59,7 +55,7 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 		problems = append(problems, p)
 	}
 	if len(docs) > maxObjects {
-		problems = append(problems, Problem{File: docs[maxObjects].file, Message: "too many objects", Hint: "apply at most 1000 at a time"})
+		problems = append(problems, tooManyObjects(docs[maxObjects].file))
 		return nil, problems.err()
 	}
 	var objects []*provisionrv1.Object
@@ -68,18 +64,18 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 			objects = append(objects, d.object)
 		}
 	}
-	problems = append(problems, check(docs, options)...)
+	problems = append(problems, check(docs, options, left)...)
 	for _, s := range sources {
 		explainSpaces(s, problems)
 	}
-	if err := problems.err(); err != nil {
+	if err := left.verdict(problems); err != nil {
 		return nil, err
 	}
 	return objects, nil
 }
 
 // documents decodes a file. It returns the problems of the file as a whole; each document holds its own.
-func documents(s Source) ([]*document, Problems) {
+func documents(s Source, left *allowance) ([]*document, Problems) {
 	if len(s.Data) > maxBytes {
 		return nil, Problems{{File: s.Name, Message: "the file is larger than 8 MiB"}}
 	}
@@ -90,7 +86,7 @@ func documents(s Source) ([]*document, Problems) {
 	var docs []*document
 	pools := ancestors{}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	for len(docs) <= maxObjects {
+	for len(docs) <= maxObjects && !left.stopped() {
 		var node yaml.Node
 		err := decoder.Decode(&node)
 		if errors.Is(err, io.EOF) {
@@ -102,8 +98,8 @@ func documents(s Source) ([]*document, Problems) {
 		if len(node.Content) == 0 || node.Content[0].ShortTag() == nullTag {
 			continue // an empty document, as after a final "---"
 		}
-		pools.extend(node.Content[0])
-		d := newDocument(s.Name)
+		left.nodes -= pools.extend(node.Content[0]) / mergesPerNode
+		d := newDocument(s.Name, left)
 		decode(d, node.Content[0])
 		docs = append(docs, d)
 	}

@@ -23,6 +23,13 @@ func checkAnnotations(d *document) {
 	case err == nil:
 	case errors.As(err, &violations):
 		for _, v := range violations.Violations {
+			switch v.Proto.GetRuleId() {
+			case "repeated.max_items", "map.max_pairs", "string.max_bytes":
+				d.left.exceeded = true
+			}
+			if d.left.found >= maxFound {
+				return
+			}
 			path, field := locate(message, v.Proto)
 			if v.Proto.GetRule() == nil {
 				field = nil // a rule of a message or oneof as a whole

@@ -8,11 +8,12 @@ import (
 // nearest returns the candidate that a person who wrote word most likely meant, or "".
 func nearest(word string, candidates []string) string {
 	best, bestDistance := "", len(word)/3+1
+	word = fold(word)
 	for _, c := range candidates {
-		if fold(word) == fold(c) {
+		if word == fold(c) {
 			return c
 		}
-		if d := distance(fold(word), fold(c)); d <= bestDistance && (best == "" || d < bestDistance) {
+		if d := distance(word, fold(c)); d <= bestDistance && (best == "" || d < bestDistance) {
 			best, bestDistance = c, d
 		}
 	}
@@ -21,7 +22,7 @@ func nearest(word string, candidates []string) string {
 
 // fold makes min_size, min-size and MinSize the same.
 func fold(s string) string {
-	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(s))
+	return strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(s, "_", ""), "-", ""))
 }
 
 // distance is the optimal string alignment distance: edits and swaps of neighbours. Long words are not compared.

@@ -4,8 +4,9 @@
 // text and data give the same bytes on every machine and server. A variable or field that does not exist is an error.
 //
 // Templates are written by operators and run by root, so rendering is limited: MaxOutput
-// bytes of output, and budgets for loop iterations and for bytes processed by functions. A template that exceeds a limit
-// fails; output is never truncated. Errors never contain the value of a secret.
+// bytes of output, and budgets for loop iterations and for bytes processed by functions. On a server, the templates of one
+// request also share a [Budget]. A template that exceeds a limit fails; output is never truncated.
+// Errors never contain the value of a secret.
 //
 // In addition to the built-in functions, templates can use:
 //

@@ -1,55 +1,21 @@
 package tmpl
 
 import (
-	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
 )
 
 const (
-	// maxSteps bounds the loop iterations and template calls of one rendering.
-	maxSteps = 500_000
-	// maxWork bounds the bytes of all function arguments and results in one rendering.
-	maxWork = 64 << 20
-	// maxVerbs bounds the verbs of one printf format: each may be as wide as package fmt allows, 1e6 columns.
+	// maxVerbs bounds the verbs of one printf format: each may be as wide as package fmt allows, maxWidth columns.
 	maxVerbs = 32
-	// stepFunc is the function that meter inserts. It counts a step and prints nothing.
-	stepFunc = "_step"
+	maxWidth = 1_000_000
 )
-
-var (
-	errSteps = errors.New("the template takes too many steps")
-	errWork  = errors.New("the template's values grow too large")
-)
-
-// budget is what one rendering may still use up.
-type budget struct {
-	steps, work int
-	// secret looks up a secret's value. revealed is set once one was returned, after which errors must be redacted.
-	secret   func(name string) (string, error)
-	revealed bool
-	// members is Data.Members.
-	members func(pool string) []Member
-}
-
-func (b *budget) step() (string, error) {
-	if b.steps--; b.steps < 0 {
-		return "", errSteps
-	}
-	return "", nil
-}
-
-func (b *budget) spend(n int) error {
-	if b.work -= n; n > MaxOutput || b.work < 0 {
-		return errWork
-	}
-	return nil
-}
 
 // funcs are the functions of a template. They replace the built-in ones that could make values of any size.
-func (b *budget) funcs() template.FuncMap {
+func (b *rendering) funcs() template.FuncMap {
 	one := func(f func(string) string) func(string) (string, error) {
 		return func(s string) (string, error) {
 			if err := b.spend(len(s)); err != nil {
@@ -61,7 +27,7 @@ func (b *budget) funcs() template.FuncMap {
 	}
 	many := func(f func(...any) string) func(...any) (string, error) {
 		return func(args ...any) (string, error) {
-			if err := b.spend(size(args)); err != nil {
+			if err := b.spend(size(args...)); err != nil {
 				return "", err
 			}
 			out := f(args...)
@@ -69,7 +35,6 @@ func (b *budget) funcs() template.FuncMap {
 		}
 	}
 	return template.FuncMap{
-		stepFunc: b.step,
 		"join":   b.join,
 		"upper":  one(strings.ToUpper),
 		"lower":  one(strings.ToLower),
@@ -80,32 +45,68 @@ func (b *budget) funcs() template.FuncMap {
 	}
 }
 
-// size is the number of bytes of the strings among args.
-func size(args []any) int {
+// size is the number of bytes that printing args takes, numbers apart. It stops counting above MaxOutput.
+func size(args ...any) int {
 	n := 0
 	for _, a := range args {
 		if s, ok := a.(string); ok {
 			n += len(s)
+		} else if composite(a) {
+			n += len(fmt.Sprint(a))
+		}
+		if n > MaxOutput {
+			break
 		}
 	}
 	return n
 }
 
-func (b *budget) printf(format string, args ...any) (string, error) {
+// composite reports whether a value holds any number of others.
+func composite(value any) bool {
+	switch value.(type) {
+	case visible, Pool, []Member, Run, map[string]string:
+		return true
+	}
+	return false
+}
+
+// widest returns an upper bound of the widths and precisions in a format.
+func widest(format string) int {
+	most := 1
+	for _, verb := range strings.Split(format, "%")[1:] {
+		flags := verb[:len(verb)-len(strings.TrimLeft(verb, "+-# .[]*0123456789"))]
+		if strings.Contains(flags, "*") {
+			return maxWidth
+		}
+		for number := range strings.FieldsFuncSeq(flags, func(r rune) bool { return r < '0' || r > '9' }) {
+			n, _ := strconv.Atoi(number) // One that is too large gives the largest int.
+			most = max(most, min(n, maxWidth))
+		}
+	}
+	return most
+}
+
+func (b *rendering) printf(format string, args ...any) (string, error) {
 	verbs := strings.Count(format, "%")
 	if verbs > maxVerbs {
 		return "", fmt.Errorf("a format has at most %d verbs", maxVerbs)
 	}
 	// An argument may be printed by every verb, as in "%[1]s%[1]s".
-	if err := b.spend(len(format) + verbs*size(args)); err != nil {
+	if err := b.spend(len(format) + verbs*size(args...)); err != nil {
 		return "", err
+	}
+	// A width applies to each element of a list.
+	if lists := slices.DeleteFunc(slices.Clone(args), func(a any) bool { return !composite(a) }); len(lists) > 0 {
+		if err := b.spend(min(verbs*size(lists...), MaxOutput) * widest(format)); err != nil {
+			return "", err
+		}
 	}
 	out := fmt.Sprintf(format, args...)
 	return out, b.spend(len(out))
 }
 
 // join takes the names of members as well as strings.
-func (b *budget) join(list any, separator string) (string, error) {
+func (b *rendering) join(list any, separator string) (string, error) {
 	var parts []string
 	switch list := list.(type) {
 	case []string:

@@ -1,15 +1,15 @@
 package tmpl
 
 import (
-	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"sync"
 	"text/template"
-	"text/template/parse"
 )
 
 // MaxOutput is the largest rendered text in bytes.
@@ -37,23 +37,46 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d:%d: %s", e.Line, e.Column, e.Message)
 }
 
-// Render executes the template over data. Its errors are *Error.
+// Render executes the template over data, within the limits of one template. Its errors are *Error.
 func Render(text string, data Data) ([]byte, error) {
-	b := &budget{steps: maxSteps, work: maxWork, secret: data.Secret, members: data.Members}
+	return (&Budget{Operations: math.MaxInt}).render(text, data)
+}
+
+func (s *Budget) render(text string, data Data) ([]byte, error) {
+	b := s.start(data.Vars)
+	b.secret, b.members = data.Secret, data.Members
 	return b.render(text, visible{data.Machine, data.Pool, data.Vars}, nil)
 }
 
-// Text renders a workflow's template within the same limits, without secrets. output returns an earlier step's output.
-func Text(text string, dot Run, output func(step string) (string, error)) (string, error) {
+// Text renders a workflow's template, without secrets. output returns an earlier step's output.
+func (s *Budget) Text(text string, dot Run, output func(step string) (string, error)) (string, error) {
 	if !strings.Contains(text, "{{") {
 		return text, nil
 	}
-	out, err := (&budget{steps: maxSteps, work: maxWork}).render(text, dot, template.FuncMap{"output": output})
+	b := s.start(dot.Params)
+	out, err := b.render(text, dot, template.FuncMap{"output": func(step string) (string, error) {
+		value, err := output(step)
+		if err != nil {
+			return "", err
+		}
+		return value, b.spend(len(value))
+	}})
 	return string(out), err
 }
 
-func (b *budget) render(text string, dot any, more template.FuncMap) ([]byte, error) {
-	t, err := template.New(name).Option("missingkey=error").Funcs(b.funcs()).Funcs(more).Parse(text)
+func (b *rendering) parse(text string, more template.FuncMap) (*template.Template, error) {
+	// The parser searches the declared variables at every use of one.
+	if strings.Count(text, ":=")*strings.Count(text, "$") > maxLookups {
+		return nil, errVariables
+	}
+	return template.New(name).Option("missingkey=error").Funcs(b.funcs()).Funcs(more).Parse(text)
+}
+
+func (b *rendering) render(text string, dot any, more template.FuncMap) ([]byte, error) {
+	if err := b.shared.take(parseCost + len(text)/parsedPerOperation); err != nil {
+		return nil, positioned(err)
+	}
+	t, err := b.parse(text, more)
 	if err != nil {
 		return nil, positioned(err)
 	}
@@ -62,41 +85,25 @@ func (b *budget) render(text string, dot any, more template.FuncMap) ([]byte, er
 			return nil, err
 		}
 	}
-	if err := b.meter(t); err != nil {
-		return nil, err
-	}
-	var out bounded
-	if err := t.Execute(&out, dot); err != nil {
+	b.meter(t)
+	if err := t.Execute(b, dot); err != nil {
 		return nil, b.redact(positioned(err))
 	}
-	return out.Bytes(), nil
+	return b.out.Bytes(), nil
 }
 
 // Check renders a template for the first and last machine of [Sample] data. Branches that are not taken are only parsed.
-func Check(text string, data Data) error {
-	if _, err := Render(text, data); err != nil {
+func (s *Budget) Check(text string, data Data) error {
+	if _, err := s.render(text, data); err != nil {
 		return err
 	}
 	if n := len(data.Pool.Members); n > 1 {
 		last := data.Pool.Members[n-1]
 		data.Machine.Name, data.Machine.FQDN, data.Machine.Index, data.Machine.Address = last.Name, last.FQDN, last.Index, last.Address
-		_, err := Render(text, data)
+		_, err := s.render(text, data)
 		return err
 	}
 	return nil
-}
-
-// errOutput ends an execution that writes too much.
-var errOutput = errors.New("the output is larger than 1 MiB")
-
-// bounded is a buffer of at most MaxOutput bytes.
-type bounded struct{ bytes.Buffer }
-
-func (b *bounded) Write(p []byte) (int, error) {
-	if b.Len()+len(p) > MaxOutput {
-		return 0, errOutput
-	}
-	return b.Buffer.Write(p)
 }
 
 // position matches the prefix of text/template's errors, and executing the part that repeats the template's name. They are compiled on
@@ -109,12 +116,9 @@ var (
 )
 
 func positioned(err error) *Error {
-	if errors.Is(err, errOutput) {
-		return &Error{Line: 1, Message: errOutput.Error()}
-	}
-	for _, bound := range []error{errSteps, errWork} {
+	for _, bound := range []error{errOutput, errSteps, errWork, errDepth, errVariables, ErrBudget, context.Canceled} {
 		if errors.Is(err, bound) {
-			return &Error{Line: 1, Message: bound.Error()}
+			return &Error{Line: 1, Message: bound.Error(), cause: bound}
 		}
 	}
 	m := position().FindStringSubmatch(err.Error())
@@ -128,41 +132,4 @@ func positioned(err error) *Error {
 		e.Column = column + 1
 	}
 	return e
-}
-
-// meter puts a call of the budget's step at the start of every loop body and every defined template, so that neither a
-// loop without output nor a recursion can go on for long.
-func (b *budget) meter(t *template.Template) error {
-	probe, err := template.New(name).Funcs(b.funcs()).Parse("{{" + stepFunc + "}}")
-	if err != nil {
-		return &Error{Line: 1, Message: err.Error()}
-	}
-	step := probe.Root.Nodes[0]
-	for _, defined := range t.Templates() {
-		if defined.Tree != nil && defined.Root != nil {
-			meterList(defined.Root, step)
-			defined.Root.Nodes = append([]parse.Node{step}, defined.Root.Nodes...)
-		}
-	}
-	return nil
-}
-
-func meterList(list *parse.ListNode, step parse.Node) {
-	if list == nil {
-		return
-	}
-	for _, n := range list.Nodes {
-		switch n := n.(type) {
-		case *parse.RangeNode:
-			meterList(n.List, step)
-			meterList(n.ElseList, step)
-			n.List.Nodes = append([]parse.Node{step}, n.List.Nodes...)
-		case *parse.IfNode:
-			meterList(n.List, step)
-			meterList(n.ElseList, step)
-		case *parse.WithNode:
-			meterList(n.List, step)
-			meterList(n.ElseList, step)
-		}
-	}
 }

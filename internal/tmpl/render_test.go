@@ -80,6 +80,9 @@ func TestBounds(t *testing.T) {
 		"escaping":         "{{ $x := `\\\\` }}" + strings.Repeat("{{ $x = js $x }}", 60),
 		"quoting":          "{{ $x := `\\\\` }}" + strings.Repeat("{{ $x = quote $x }}", 60),
 		"printf repeating": "{{ $x := printf `%100000d` 1 }}{{ printf `" + strings.Repeat("%[1]s", 30) + "` $x }}",
+		"deep recursion":   "{{ define `a` }}" + strings.Repeat("{{ if 1 }}", 100) + "{{ template `a` }}" + strings.Repeat("{{ end }}", 101) + "{{ template `a` }}",
+		"wide elements":    "{{ $x := printf `" + strings.Repeat("%1000000[1]v", 30) + "` .Pool }}",
+		"many variables":   strings.Repeat("{{ $a := 1 }}", 10000),
 		"many verbs":       "{{ printf `" + strings.Repeat("%1000000d", 100) + "` 1 }}",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -100,7 +103,7 @@ func TestCheckLooksAtTheLastMachineToo(t *testing.T) {
 	if _, err := tmpl.Render(text, sample()); err != nil {
 		t.Fatal(err)
 	}
-	if err := tmpl.Check(text, sample()); err == nil {
+	if err := (&tmpl.Budget{Operations: 1000}).Check(text, sample()); err == nil {
 		t.Error("a template that fails on the last machine passed")
 	}
 }

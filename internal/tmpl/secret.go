@@ -26,7 +26,7 @@ func references(text, function string) []string {
 	if !strings.Contains(text, function) {
 		return nil // Avoids parsing most templates.
 	}
-	t, err := template.New(name).Funcs((&budget{}).funcs()).Parse(text)
+	t, err := (&rendering{}).parse(text, nil)
 	if err != nil {
 		return nil
 	}
@@ -38,7 +38,7 @@ func references(text, function string) []string {
 }
 
 // reveal is the function secret.
-func (b *budget) reveal(name string) (string, error) {
+func (b *rendering) reveal(name string) (string, error) {
 	if b.secret == nil {
 		return "", errNoSecrets
 	}
@@ -57,7 +57,7 @@ func (e *secretError) Error() string   { return errSecret.Error() + ": " + e.err
 func (e *secretError) Unwrap() []error { return []error{errSecret, e.err} }
 
 // redact strips the details from an error raised after a secret was read, since they may contain it in some form.
-func (b *budget) redact(err *Error) *Error {
+func (b *rendering) redact(err *Error) *Error {
 	if !b.revealed || errors.Is(err.cause, errSecret) {
 		return err
 	}

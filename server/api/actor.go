@@ -54,7 +54,7 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 	if ctx, err = a.as(ctx, who); err != nil {
 		return nil, err
 	}
-	objects, err := spec.Parse("manifest", []byte(manifest))
+	objects, err := spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(manifest)}}, spec.Options{Done: ctx.Done()})
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (c *chain) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		done(err)
 	}()
 	resp, err = c.door.Unary(ctx, req, info, func(ctx context.Context, req any) (any, error) {
-		if err := c.check(req); err != nil {
+		if err := c.check(ctx, req); err != nil {
 			return nil, err
 		}
 		return c.base.conditionally(ctx, info.FullMethod, req, handler)
@@ -85,18 +85,18 @@ func (s *checked) RecvMsg(m any) error {
 	if _, err := readConditions(s.Context(), s.method, m); err != nil {
 		return err
 	}
-	return s.chain.check(m)
+	return s.chain.check(s.Context(), m)
 }
 
 // check applies the rules annotated in the .proto files to a request, the objects of manifests within it included.
-func (c *chain) check(req any) error {
+func (c *chain) check(ctx context.Context, req any) error {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return errs.New(errs.Internal, "cannot validate a %T", req)
 	}
 	// Manifests first get the same defaults and validation as in the CLI.
 	if manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object }); ok {
-		if err := prepare(manifest.GetObjects()); err != nil {
+		if err := prepare(ctx, manifest.GetObjects()); err != nil {
 			return err
 		}
 	}

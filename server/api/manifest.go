@@ -45,7 +45,7 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 			return nil, err
 		}
 	}
-	objects, err := admit(snapshot, req.Objects)
+	objects, err := admit(ctx, snapshot, req.Objects)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if err := mayApply(auth.CallerOf(ctx), req.Objects); err != nil {
 		return nil, err
 	}
-	objects, err := admit(snapshot, req.Objects)
+	objects, err := admit(ctx, snapshot, req.Objects)
 	if err != nil {
 		return nil, err
 	}
@@ -161,15 +161,15 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 }
 
 // prepare fills in defaults in place, and runs the validation that needs no state.
-func prepare(objects []*provisionrv1.Object) error {
+func prepare(ctx context.Context, objects []*provisionrv1.Object) error {
 	for _, o := range objects {
 		spec.Default(o)
 	}
-	return spec.ValidateAll(objects, spec.Options{})
+	return spec.ValidateAll(objects, spec.Options{Done: ctx.Done()})
 }
 
 // admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
-func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
+func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	if err := own(snapshot, objects); err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func admit(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisi
 	if err != nil {
 		return nil, err
 	}
-	if err := spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider}); err != nil {
+	if err := spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}); err != nil {
 		return nil, err
 	}
 	for _, o := range objects {

@@ -75,7 +75,7 @@ func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, 
 		return nil, errs.New(errs.Denied, "cannot compare machines with a manifest: it needs the role operator").
 			WithHint("viewers can run it without a manifest, to compare machines with their current desired state")
 	}
-	if _, err := admit(snapshot, objects); err != nil {
+	if _, err := admit(ctx, snapshot, objects); err != nil {
 		return nil, err
 	}
 	return s.Future(caller, applyObjects(snapshot, objects))

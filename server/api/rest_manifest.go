@@ -29,7 +29,7 @@ func readManifest(r *http.Request) (*http.Request, error) {
 	media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch start := bytes.TrimSpace(body); {
 	case strings.HasSuffix(media, "yaml"):
-		body, err = manifestAsJSON(body)
+		body, err = manifestAsJSON(r.Context(), body)
 	case len(start) > 0 && start[0] != '{':
 		err = errs.New(errs.Invalid, "cannot read the request: it is not a JSON object").WithHint("send a manifest with Content-Type: application/yaml")
 	default:
@@ -42,8 +42,8 @@ func readManifest(r *http.Request) (*http.Request, error) {
 	return r, err
 }
 
-func manifestAsJSON(manifest []byte) ([]byte, error) {
-	objects, err := spec.Parse("body", manifest)
+func manifestAsJSON(ctx context.Context, manifest []byte) ([]byte, error) {
+	objects, err := spec.ParseAll([]spec.Source{{Name: "body", Data: manifest}}, spec.Options{Done: ctx.Done()})
 	if err != nil {
 		return nil, err
 	}

@@ -140,7 +140,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Spec: wanted,
 		Metadata: &provisionrv1.Metadata{Name: m.GetName(), Labels: m.GetLabels(), Annotations: m.GetAnnotations()},
 	})}
-	if err := prepare(objects); err != nil {
+	if err := prepare(ctx, objects); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot go back to generation %d of pool %s: %w", to.GetGeneration(), req.Pool, err)
 	}
 	manifests := &manifestService{base: s.base}

@@ -16,6 +16,9 @@ import (
 // maxOutput bounds the output of a step or a command, in bytes.
 const maxOutput = 16 << 10
 
+// maxOperations is the budget of one step's templates. It is small because the leader renders them for every machine.
+const maxOperations = 1_000_000
+
 func clip(s string) string { return text.Clip(s, maxOutput) }
 
 // usesOutput matches templates that call the function output.
@@ -25,12 +28,13 @@ var usesOutput = regexp.MustCompile(`\{\{([^}]*[\s(|])?output\b`)
 type renderer struct {
 	run     *provisionrv1.WorkflowRun
 	machine tmpl.RunMachine
+	budget  tmpl.Budget
 	err     error
 }
 
 // renderer returns a renderer in which .Machine is m, which may be nil.
 func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
-	return &renderer{run: p.run, machine: tmpl.RunMachine{
+	return &renderer{run: p.run, budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
 		Name: m.GetSpec().GetSlot(), FQDN: m.GetSpec().GetFqdn(), Address: m.GetStatus().GetAddress(), Pool: m.GetSpec().GetPool(),
 	}}
 }
@@ -65,7 +69,7 @@ func (r *renderer) render(template string, escape func(string) string) string {
 	for name, value := range r.run.GetParameters() {
 		data.Params[name] = escape(value)
 	}
-	out, err := tmpl.Text(template, data, func(reference string) (string, error) {
+	out, err := r.budget.Text(template, data, func(reference string) (string, error) {
 		value, err := r.output(reference)
 		return escape(value), err
 	})

@@ -2,10 +2,12 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"buf.build/gen/go/bufbuild/protovalidate/protocolbuffers/go/buf/validate"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/provisionr/provisionr/internal/spec"
@@ -55,7 +57,18 @@ Kinds: `)
 		}
 		fmt.Fprintf(&out, "[%s](#%s)", k, strings.ToLower(k))
 	}
-	out.WriteString("\n")
+	out.WriteString(`
+
+## Limits
+
+The tables below give the limit of each field. These hold for a manifest as a whole:
+
+| what | at most |
+|---|---|
+`)
+	for _, limit := range spec.Limits() {
+		fmt.Fprintf(&out, "| %s | %s |\n", limit[0], limit[1])
+	}
 	done := map[protoreflect.FullName]bool{}
 	for _, k := range kinds {
 		section(&out, kindDescriptor(k), c, done)
@@ -80,7 +93,7 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 	for _, rule := range messageRules(m) {
 		fmt.Fprintf(out, "Rule: %s\n\n", rule)
 	}
-	out.WriteString("| field | type | meaning |\n|---|---|---|\n")
+	out.WriteString("| field | type | meaning | at most |\n|---|---|---|---|\n")
 	var below []protoreflect.MessageDescriptor
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
@@ -92,7 +105,7 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 			required = " **Required.**"
 		}
 		meaning := strings.ReplaceAll(strings.ReplaceAll(c.field(f), "\n", " "), "|", `\|`)
-		fmt.Fprintf(out, "| `%s` | %s | %s%s |\n", f.JSONName(), typeOf(f), meaning, required)
+		fmt.Fprintf(out, "| `%s` | %s | %s%s | %s |\n", f.JSONName(), typeOf(f), meaning, required, limitOf(fieldRules(f)))
 		if d := f.Message(); d != nil && !f.IsMap() && !strings.HasPrefix(string(d.FullName()), "google.") {
 			below = append(below, d)
 		}
@@ -100,6 +113,35 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 	for _, d := range below {
 		section(out, d, c, done)
 	}
+}
+
+// limitOf describes the upper bounds among a field's rules, which may be nil.
+func limitOf(r *validate.FieldRules) string {
+	if r == nil {
+		return ""
+	}
+	var limits []string
+	add := func(n uint64, unit string) {
+		if n > 0 {
+			limits = append(limits, fmt.Sprint(n)+unit)
+		}
+	}
+	add(r.GetRepeated().GetMaxItems(), " items")
+	add(r.GetMap().GetMaxPairs(), " entries")
+	add(r.GetString().GetMaxLen(), " characters")
+	add(r.GetString().GetMaxBytes(), " bytes")
+	add(uint64(r.GetUint32().GetLte()), "")
+	add(uint64(r.GetDouble().GetLte()), "")
+	if d := r.GetDuration().GetLte(); d != nil {
+		limits = append(limits, spec.FormatDuration(d.AsDuration()))
+	}
+	if key := limitOf(r.GetMap().GetKeys()); key != "" {
+		limits = append(limits, "keys "+key)
+	}
+	if each := limitOf(cmp.Or(r.GetRepeated().GetItems(), r.GetMap().GetValues())); each != "" {
+		limits = append(limits, each+" each")
+	}
+	return strings.Join(limits, ", ")
 }
 
 func typeOf(f protoreflect.FieldDescriptor) string {

@@ -1,0 +1,107 @@
+package tmpl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+)
+
+// The limits of one rendering.
+const (
+	// maxSteps bounds the loop iterations and template calls.
+	maxSteps = 500_000
+	// maxWork bounds the bytes of all function arguments and results.
+	maxWork = 64 << 20
+	// maxDepth bounds the nested blocks and template calls. Each takes stack, and a stack that overflows ends the process.
+	maxDepth = 20_000
+	// maxLookups bounds the product of a template's declarations and uses of variables.
+	maxLookups = 10_000_000
+)
+
+var (
+	errOutput    = errors.New("the output is larger than 1 MiB")
+	errSteps     = errors.New("the template takes too many steps")
+	errWork      = errors.New("the template's values grow too large")
+	errDepth     = errors.New("the template's calls nest too deeply")
+	errVariables = errors.New("the template has too many variables")
+
+	// ErrBudget is the cause of a failure to render within a Budget.
+	ErrBudget = errors.New("the templates take too much work in total")
+)
+
+// Budget bounds the work of all templates that are rendered with it. It is not safe for concurrent use.
+type Budget struct {
+	// Operations is how many are left. One is about the work of reading a field, and the count is the same on every host.
+	Operations int
+	// Done ends rendering with context.Canceled when it is closed. It may be nil.
+	Done <-chan struct{}
+}
+
+func (s *Budget) take(operations int) error {
+	select {
+	case <-s.Done:
+		return context.Canceled
+	default:
+	}
+	if s.Operations -= operations; s.Operations < 0 {
+		return ErrBudget
+	}
+	return nil
+}
+
+// rendering is one execution of a template, and what it may still use up.
+type rendering struct {
+	shared             *Budget
+	steps, work, depth int
+	// marks are the points of the template that count its work.
+	marks map[*byte]*block
+	// entries is the size of the map that the template sees, and longest that of its longest string so far.
+	entries, longest int
+	out              bytes.Buffer
+	// secret looks up a secret's value. revealed is set once one was returned, after which errors must be redacted.
+	secret   func(name string) (string, error)
+	revealed bool
+	// members is Data.Members.
+	members func(pool string) []Member
+}
+
+func (s *Budget) start(values map[string]string) *rendering {
+	b := &rendering{shared: s, steps: maxSteps, work: maxWork, marks: map[*byte]*block{}, entries: len(values)}
+	for _, v := range values {
+		b.longest = max(b.longest, len(v))
+	}
+	return b
+}
+
+// spend counts the bytes of a function's argument or result.
+func (b *rendering) spend(n int) error {
+	if b.work -= n; n > MaxOutput || b.work < 0 {
+		return errWork
+	}
+	b.longest = max(b.longest, n)
+	return b.shared.take(n / bytesPerOperation)
+}
+
+// Write takes the template's output, and the marks that meter has put between it.
+func (b *rendering) Write(p []byte) (int, error) {
+	if len(p) == 1 && b.marks[&p[0]] != nil {
+		return 1, b.enter(b.marks[&p[0]])
+	}
+	if err := b.shared.take(len(p) / bytesPerOperation); err != nil {
+		return 0, err
+	}
+	if b.out.Len()+len(p) > MaxOutput {
+		return 0, errOutput
+	}
+	return b.out.Write(p)
+}
+
+func (b *rendering) enter(k *block) error {
+	if b.depth += k.depth; b.depth > maxDepth {
+		return errDepth
+	}
+	if b.steps -= k.steps; b.steps < 0 {
+		return errSteps
+	}
+	return b.shared.take(k.operations + k.operands*(b.longest/comparedPerOperation))
+}
