@@ -56,7 +56,7 @@ In an emergency, --at-once changes all machines together, even if that causes an
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		objects, err := f.manifest.read(o.streams)
+		objects, err := f.manifest.read(cmd.Context(), o.streams)
 		if err != nil {
 			return err
 		}

@@ -116,8 +116,8 @@ func editFile(ctx context.Context, s Streams, path string, original []byte) ([]*
 		if err != nil || bytes.Equal(source.Data, original) || len(bytes.TrimSpace(source.Data)) == 0 {
 			return nil, err
 		}
-		objects, err := spec.Parse(path, source.Data)
-		if err == nil || !isTerminal(s.In) {
+		objects, err := spec.ParseAll([]spec.Source{source}, spec.Options{Done: ctx.Done()})
+		if err == nil || ctx.Err() != nil || !isTerminal(s.In) {
 			return objects, err
 		}
 		printError(s.Err, err)

@@ -75,7 +75,7 @@ func remoteCommand(args []string) []string {
 func runExec(ctx context.Context, c *client, s Streams, f execFlags, selector string, command []string) error {
 	request := &provisionrv1.ExecRequest{Selector: selector, Command: command, Timeout: durationpb.New(f.timeout)}
 	if f.stdin {
-		data, err := io.ReadAll(io.LimitReader(s.In, maxStdin+1))
+		data, err := interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(s.In, maxStdin+1)) })
 		if err != nil {
 			return errs.New(errs.Invalid, "cannot read the input: %w", err)
 		}

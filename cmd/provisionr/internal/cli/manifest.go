@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"io/fs"
 	"os"
@@ -33,7 +34,11 @@ func (f *manifestFlags) register(cmd *cobra.Command) {
 }
 
 // read reads, checks and completes the manifests.
-func (f *manifestFlags) read(s Streams) ([]*provisionrv1.Object, error) {
+func (f *manifestFlags) read(ctx context.Context, s Streams) ([]*provisionrv1.Object, error) {
+	return interruptible(ctx, func() ([]*provisionrv1.Object, error) { return f.parse(s) })
+}
+
+func (f *manifestFlags) parse(s Streams) ([]*provisionrv1.Object, error) {
 	if len(f.files) == 0 {
 		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f, for example -f examples/web.yaml")
 	}

@@ -49,7 +49,7 @@ unreachable machine counts as a change.`,
 		var objects []*provisionrv1.Object
 		if !f.machines || len(f.manifest.files) > 0 {
 			var err error
-			if objects, err = f.manifest.read(o.streams); err != nil { // before a server is needed
+			if objects, err = f.manifest.read(cmd.Context(), o.streams); err != nil { // before a server is needed
 				return err
 			}
 		}

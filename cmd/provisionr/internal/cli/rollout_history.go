@@ -128,7 +128,7 @@ they differ.`,
 			return errs.New(errs.Invalid, "cannot compare: name either a pool or a manifest").WithHint("see provisionr diff --help")
 		}
 		if len(args) == 0 {
-			objects, err := manifest.read(o.streams)
+			objects, err := manifest.read(cmd.Context(), o.streams)
 			if err != nil {
 				return err
 			}

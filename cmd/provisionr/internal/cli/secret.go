@@ -36,7 +36,7 @@ with {{ secret "NAME" }}.`,
 		ValidArgsFunction: o.completeNames(resourceOf("secrets")),
 	}
 	set.RunE = func(cmd *cobra.Command, args []string) error {
-		value, err := secretValue(o.streams, args, file)
+		value, err := secretValue(cmd.Context(), o.streams, args, file)
 		if err != nil {
 			return err
 		}
@@ -67,20 +67,15 @@ with {{ secret "NAME" }}.`,
 }
 
 // secretValue reads a value from a file, standard input or a prompt.
-func secretValue(s Streams, args []string, file string) (value []byte, err error) {
+func secretValue(ctx context.Context, s Streams, args []string, file string) (value []byte, err error) {
 	switch {
 	case len(args) > 1 && (args[1] != "-" || file != ""):
 		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where other users could see it").
 			WithHint("use --from-file FILE, or - to read standard input")
 	case file != "":
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
-		}
-		defer f.Close()
-		return readSecretValue(f)
+		return interruptible(ctx, func() ([]byte, error) { return readSecretFile(file) })
 	case len(args) > 1:
-		return readSecretValue(s.In)
+		return interruptible(ctx, func() ([]byte, error) { return readSecretValue(s.In) })
 	}
 	fd, ok := terminalFD(s.In)
 	if !ok {
@@ -89,7 +84,7 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 	var typed [2][]byte
 	for i, prompt := range []string{"value of " + args[0] + ": ", "repeat the value: "} {
 		fmt.Fprint(s.Err, prompt)
-		typed[i], err = term.ReadPassword(fd)
+		typed[i], err = readPassword(ctx, fd)
 		fmt.Fprintln(s.Err)
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
@@ -99,6 +94,25 @@ func secretValue(s Streams, args []string, file string) (value []byte, err error
 		return nil, errs.New(errs.Invalid, "the two values differ: nothing was changed")
 	}
 	return typed[0], nil
+}
+
+// readPassword reads a line without echo, and turns the echo back on if it is interrupted.
+func readPassword(ctx context.Context, fd int) ([]byte, error) {
+	before, err := term.GetState(fd)
+	if err != nil {
+		return nil, err
+	}
+	defer term.Restore(fd, before)
+	return interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
+}
+
+func readSecretFile(file string) ([]byte, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
+	}
+	defer f.Close()
+	return readSecretValue(f)
 }
 
 func readSecretValue(r io.Reader) ([]byte, error) {

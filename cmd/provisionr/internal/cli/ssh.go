@@ -5,9 +5,11 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -198,10 +200,13 @@ func knownHosts(contextName string) (string, error) {
 func runAttached(ctx context.Context, s Streams, program string, args []string) error {
 	cmd := exec.Command(program, args...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.In, s.Out, s.Err
+	// The program receives Ctrl-C directly from the terminal and handles it itself. SIGTERM reaches only this process.
+	terminated, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
 	if err := cmd.Start(); err != nil {
 		return errs.New(errs.NotFound, "cannot run %s: %w", program, err).WithHint("install it, for example with `apt install openssh-client`")
 	}
-	// ssh receives Ctrl-C directly from the terminal and handles it itself.
+	defer context.AfterFunc(terminated, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	err := cmd.Wait()
 	var ended *exec.ExitError
 	if errors.As(err, &ended) {

@@ -15,8 +15,8 @@ func newValidate(o *options) *cobra.Command {
 		Use:   "validate -f FILE",
 		Short: "Check a manifest without a server",
 		Args:  cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			objects, err := f.read(o.streams)
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			objects, err := f.read(cmd.Context(), o.streams)
 			if err != nil {
 				return err
 			}
