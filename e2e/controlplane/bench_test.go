@@ -50,9 +50,10 @@ type writable interface {
 
 func (c *cluster) follower(leader *node) *node { return after(c.nodes, leader) }
 
-// put sets a secret, which is the API's closest equivalent of a key-value write.
+// put sets a secret, which is the API's closest equivalent of a key-value write. Each value differs, or it would not be stored.
 func (c *cluster) put(ctx context.Context, conn *grpc.ClientConn, key string) error {
-	_, err := provisionrv1.NewSecretServiceClient(conn).PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: key, Value: value})
+	fresh := fmt.Appendf(nil, "%0*d", len(value), time.Now().UnixNano())
+	_, err := provisionrv1.NewSecretServiceClient(conn).PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: key, Value: fresh})
 	return err
 }
 

@@ -107,6 +107,7 @@ type Authority interface {
 	Evict(member string) ([]*raftlogv1.Command, error)
 	// SealSecret encrypts a revision of a secret and says with which data key.
 	SealSecret(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error)
+	OpenSecret(s *provisionrv1.Secret) ([]byte, error)
 	// SignUser certifies a public key for ssh logins as any of the principals.
 	SignUser(publicKey, keyID string, principals []string, ttl time.Duration) (*ca.SSHCertificate, error)
 	// SSHAuthorities are the public keys that certify hosts.

@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/firewall"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -30,7 +28,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			have[m.GetSpec().GetIndex()] = m
 		}
 	}
-	respecified := before != nil && !proto.Equal(withSize(before.GetSpec(), size), after.GetSpec())
+	respecified := before != nil && !state.SameButForSize(snapshot.CurrentRevision(before), future.CurrentRevision(then))
 	var created, replaced, deleted int
 	line := func(verb string, index uint32) {
 		c.Machines = append(c.Machines, fmt.Sprintf("%s %s-%d", verb, name, index))
@@ -135,11 +133,4 @@ func disksOf(m *provisionrv1.Machine) string {
 		return "all but its kept disks"
 	}
 	return "its disks"
-}
-
-// withSize returns a shallow copy of the spec with another size.
-func withSize(s *provisionrv1.PoolSpec, size uint32) *provisionrv1.PoolSpec {
-	out := state.ShallowCopy(s)
-	out.Size = size
-	return out
 }

@@ -26,8 +26,8 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 		if c.Kind != "Pool" || c.Action != actionUpdate {
 			continue
 		}
-		before, pool := snapshot.Pool(c.Name), after.Pool(c.Name)
-		if equalExceptSize(before.GetSpec(), pool.GetSpec()) {
+		pool := after.Pool(c.Name)
+		if state.SameButForSize(snapshot.CurrentRevision(snapshot.Pool(c.Name)), after.CurrentRevision(pool)) {
 			continue
 		}
 		e := &estimate{pool: pool, machines: map[string][]string{}}

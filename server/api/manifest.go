@@ -29,6 +29,11 @@ const (
 )
 
 func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
+	return s.plan(ctx, req, nil)
+}
+
+// plan describes a request. undo is set if it rolls a pool back.
+func (s *manifestService) plan(ctx context.Context, req *provisionrv1.PlanRequest, undo *provisionrv1.Undo) (*provisionrv1.PlanResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
@@ -49,7 +54,9 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
-	after, err := s.Future(auth.CallerOf(ctx), applyObjects(snapshot, req.Objects))
+	cmd := applyObjects(snapshot, req.Objects)
+	cmd.GetApplyObjects().Undo = undo
+	after, err := s.Future(auth.CallerOf(ctx), cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -227,6 +234,10 @@ func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provi
 		changes = append(changes, c)
 		before := present(snapshot, c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
+		if p := before.GetPool(); p != nil {
+			then := after.CurrentRevision(after.Pool(c.Name))
+			c.Fields, c.Warnings = append(c.Fields, secretFields(snapshot, snapshot.CurrentRevision(p), then)...), keptSecrets(after, then)
+		}
 		switch {
 		case before == nil:
 			c.Action = actionCreate

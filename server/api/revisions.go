@@ -3,9 +3,6 @@ package api
 import (
 	"context"
 	"slices"
-	"strings"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -16,11 +13,8 @@ import (
 // revisions returns a pool's stored revisions, oldest first. It includes the current one even if the pool predates revisions.
 func revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Revision {
 	all := slices.Collect(snapshot.Revisions(p.GetMetadata().GetName()))
-	generation := p.GetMetadata().GetGeneration()
-	if len(all) == 0 || all[len(all)-1].GetGeneration() != generation {
-		all = append(all, &provisionrv1.Revision{
-			Pool: p.GetMetadata().GetName(), Generation: generation, Spec: p.GetSpec(), At: p.GetRollout().GetSince(),
-		})
+	if len(all) == 0 || all[len(all)-1].GetGeneration() != p.GetMetadata().GetGeneration() {
+		all = append(all, snapshot.CurrentRevision(p))
 	}
 	return all
 }
@@ -44,10 +38,10 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 			Undo: r.GetUndo(),
 		}
 		if i > 0 {
-			info.Changes = topLevelFields(fieldsBetween(all[i-1], r))
+			info.Changes = changesBetween(all[i-1], r)
 		}
 		for _, earlier := range slices.Backward(all[:i]) {
-			if equalExceptSize(earlier.GetSpec(), r.GetSpec()) {
+			if state.SameButForSize(earlier, r) {
 				info.As = earlier.GetGeneration()
 				break
 			}
@@ -58,31 +52,26 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 	return resp, nil
 }
 
-// equalExceptSize reports whether two specs differ only in size.
-func equalExceptSize(a, b *provisionrv1.PoolSpec) bool {
-	return proto.Equal(withSize(a, 0), withSize(b, 0))
+// changesBetween names the top-level spec fields and the secrets that differ between two revisions.
+func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
+	was, is := from.GetSpec().ProtoReflect(), to.GetSpec().ProtoReflect()
+	fields := is.Descriptor().Fields()
+	for i := range fields.Len() {
+		if f := fields.Get(i); was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f)) {
+			changes = append(changes, f.JSONName())
+		}
+	}
+	for _, name := range state.ChangedSecrets(from, to) {
+		changes = append(changes, "secret "+name)
+	}
+	return changes
 }
 
-func fieldsBetween(from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
+func fieldsBetween(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
 		return object(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
 	}
-	return spec.Diff(as(from), as(to))
-}
-
-// topLevelFields returns the top-level spec fields that changed, such as "files" for spec.files[/etc/motd].content.
-func topLevelFields(fields []*provisionrv1.FieldChange) []string {
-	var out []string
-	for _, f := range fields {
-		name := strings.TrimPrefix(f.GetPath(), "spec.")
-		if end := strings.IndexAny(name, ".["); end > 0 {
-			name = name[:end]
-		}
-		if !slices.Contains(out, name) {
-			out = append(out, name)
-		}
-	}
-	return out
+	return append(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to)...)
 }
 
 func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
@@ -108,7 +97,7 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 		return nil, err
 	}
 	return &provisionrv1.DiffRevisionsResponse{
-		From: all[from].GetGeneration(), To: all[to].GetGeneration(), Fields: fieldsBetween(all[from], all[to]), Version: snapshot.Version(),
+		From: all[from].GetGeneration(), To: all[to].GetGeneration(), Fields: fieldsBetween(snapshot, all[from], all[to]), Version: snapshot.Version(),
 	}, nil
 }
 
@@ -129,7 +118,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	if err != nil {
 		return nil, err
 	}
-	to, err := undoTarget(revisions(snapshot, p), req.To)
+	to, err := undoTarget(snapshot, p, req.To)
 	if err != nil {
 		return nil, err
 	}
@@ -145,15 +134,16 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	}
 	manifests := &manifestService{base: s.base}
 	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: m.GetGeneration()}
+	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	if req.DryRun {
-		plan, err := manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
+		plan, err := manifests.plan(ctx, &provisionrv1.PlanRequest{Objects: objects}, undo)
 		if err != nil {
 			return nil, err
 		}
 		resp.Change, resp.Version = plan.Changes[0], plan.Version
+		resp.Change.Warnings = append(resp.Change.Warnings, lostSecrets(snapshot, to)...)
 		return resp, nil
 	}
-	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
 	if err != nil {
 		return nil, err
@@ -163,35 +153,26 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	return resp, nil
 }
 
-// undoTarget returns the revision to go back to: the named one, or the last proven one that differs. While an undo is still rolling out,
-// repeating it does not go back further.
-func undoTarget(all []*provisionrv1.Revision, to uint64) (*provisionrv1.Revision, error) {
-	present := all[len(all)-1]
-	pool, generation := present.GetPool(), present.GetGeneration()
-	changesNothing := func(r *provisionrv1.Revision) bool {
-		return proto.Equal(state.Reverted(present.GetSpec(), r.GetSpec()), present.GetSpec())
-	}
+// undoTarget returns the revision to go back to: the named one, or else [state.Snapshot.UndoTarget].
+func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*provisionrv1.Revision, error) {
+	pool, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+	target := snapshot.UndoTarget(p)
 	if to != 0 {
+		all := revisions(snapshot, p)
 		i, err := revisionAt(all, to)
 		if err != nil {
 			return nil, err
 		}
-		if changesNothing(all[i]) {
-			return nil, nothingToUndo(pool, generation, all[i])
-		}
-		return all[i], nil
+		target = all[i]
 	}
-	for _, r := range slices.Backward(all[:len(all)-1]) {
-		switch {
-		case !r.GetProven():
-		case !changesNothing(r):
-			return r, nil
-		case !present.GetProven():
-			return nil, nothingToUndo(pool, generation, r)
-		}
+	switch {
+	case target == nil:
+		return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: no other specification was ever proven on all machines", generation, pool).
+			WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
+	case !snapshot.Differs(snapshot.CurrentRevision(p), target):
+		return nil, nothingToUndo(pool, generation, target)
 	}
-	return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: no other specification was ever proven on all machines", generation, pool).
-		WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
+	return target, nil
 }
 
 func nothingToUndo(pool string, generation uint64, as *provisionrv1.Revision) error {

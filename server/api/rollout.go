@@ -155,7 +155,10 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	}
 	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
 	switch {
-	case req.AtOnce && r.GetAtOnce() == generation:
+	case req.AtOnce && still != "":
+		return nil, errs.New(errs.Conflict, "cannot change all machines of pool %s at once: all pools are paused: %s", req.Pool, snapshot.Cluster().GetPaused()).
+			WithHint("end the pause with `provisionr rollout resume --all`, then repeat the command")
+	case req.AtOnce && r.GetAtOnce() == generation && c.Paused == nil && c.Halted == nil:
 		return noChangeResponse(snapshot, "all machines of pool %s are already applying generation %d at once", req.Pool, generation)
 	case req.AtOnce:
 		return s.steer(ctx, req.RequestId, c, "all machines of pool %s are applying generation %d at once", req.Pool, generation)

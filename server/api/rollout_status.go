@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -43,6 +44,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		Settled: state.Wanted(p, nil), Size: p.GetSpec().GetSize(), Version: snapshot.Version(),
 		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: present.GetUndo(),
 	}
+	out.Changes = changesBetween(baseline(snapshot, snapshot.CurrentRevision(p)), snapshot.CurrentRevision(p))
 	view, failing := poolview.Of(snapshot, p), map[string]*provisionrv1.RolloutMachine{}
 	out.Available, out.Failure = uint32(view.Available), out.Outcome.GetFailure()
 	for slot := range view.Slots() {
@@ -66,7 +68,15 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		}
 	}
 	e.explain()
+	for _, secret := range slices.Sorted(maps.Keys(present.GetSecrets())) {
+		e.remedy(fmt.Sprintf("rolls out a value; until then the pool keeps revision %d of it", present.GetSecrets()[secret]), "provisionr secret set %s", secret)
+	}
 	return out
+}
+
+// baseline returns what a pool's current revision is a change from: the last earlier one that was proven, or else the oldest.
+func baseline(snapshot *state.Snapshot, current *provisionrv1.Revision) *provisionrv1.Revision {
+	return cmp.Or(snapshot.LastProven(current.GetPool(), current.GetGeneration()), snapshot.Revision(current.GetPool(), 1), current)
 }
 
 // machineInRollout returns one machine's state in a rollout.

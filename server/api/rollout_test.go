@@ -376,3 +376,24 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 		}
 	}
 }
+
+func TestAtOnceGetsPastNoFreeze(t *testing.T) {
+	c, machines := rolling(t, false)
+	api := provisionrv1.NewRolloutServiceClient(c.as(operator))
+	atOnce := func() error {
+		_, err := api.ResumeRollout(t.Context(), &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true})
+		return errs.FromRPC(err)
+	}
+	c.steered(&raftlogv1.SteerRollout{Paused: new("a freeze")})
+	if err := atOnce(); !errs.Is(err, errs.Conflict) {
+		t.Errorf("got %v during the freeze, want a conflict", err)
+	}
+	c.steered(&raftlogv1.SteerRollout{Paused: new("")})
+	c.ok(atOnce())
+	c.steered(&raftlogv1.SteerRollout{Paused: new("a freeze")})
+	compiled, err := new(desired.Compiler).Compile(c.store.Read(), machines[0])
+	c.ok(err)
+	if !compiled.Desired.GetWait() {
+		t.Error("a machine that has yet to change needs no turn after a pause")
+	}
+}

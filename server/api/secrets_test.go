@@ -16,6 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/desired"
 )
 
 func (c *cluster) setSecret(name, value string) error {
@@ -204,5 +205,98 @@ func TestSecretSetWhileAMemberIsRemoved(t *testing.T) {
 		if plain, err := c.authority.OpenSecret(secret); err != nil || string(plain) != "v" || secret.GetKeyVersion() != c.store.Read().SealedKey().GetOldest() {
 			t.Errorf("%s: %q, %v", secret.GetMetadata().GetName(), plain, err)
 		}
+	}
+}
+
+// rotating is a cluster whose pool zk is proven with the first value of the secret db, and has a second one on trial on its first machine.
+func rotating(t *testing.T) (*cluster, []string, *provisionrv1.WriteResponse) {
+	t.Helper()
+	c := newCluster(t)
+	c.ok(c.setSecret("db", "good"))
+	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: poolWithSecret()})
+	c.ok(err)
+	var machines []string
+	for i := range uint32(3) {
+		machines = append(machines, c.running("zk", i+1))
+		c.proves(machines[i], 1)
+	}
+	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	set, err := provisionrv1.NewSecretServiceClient(c.as(operator)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: "db", Value: []byte("wrong")})
+	c.ok(err)
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Machines: machines[:1]}}})
+	return c, machines, set
+}
+
+func poolWithSecret() []*provisionrv1.Object {
+	return []*provisionrv1.Object{withFiles(pool("zk", 3), &provisionrv1.File{Path: "/etc/db", Secret: "db"})}
+}
+
+// valuesOf returns the values of the secret db in machines' desired states.
+func (c *cluster) valuesOf(machines []string) (values []string) {
+	c.t.Helper()
+	s := c.store.Read()
+	for _, id := range machines {
+		compiled, err := new(desired.Compiler).Compile(s, id)
+		c.ok(err)
+		revisions, err := compiled.Secrets()
+		c.ok(err)
+		value, err := c.authority.OpenSecret(s.SecretAt("db", revisions["db"]))
+		c.ok(err)
+		values = append(values, string(value))
+	}
+	return values
+}
+
+func TestSecretIsNamedAsTheCauseOfItsRollout(t *testing.T) {
+	c, _, set := rotating(t)
+	want := []string{"secret db"}
+	if r := set.GetRollouts(); len(r) != 1 || r[0].GetPool() != "zk" || r[0].GetGeneration() != 2 || !slices.Equal(r[0].GetChanges(), want) {
+		t.Errorf("got the rollouts %v, want generation 2 of zk with %q", r, want)
+	}
+	history, err := provisionrv1.NewRolloutServiceClient(c.as(viewer)).ListRevisions(t.Context(), &provisionrv1.ListRevisionsRequest{Pool: "zk"})
+	c.ok(err)
+	if got := history.GetRevisions()[0]; !slices.Equal(got.GetChanges(), want) || got.GetAs() != 0 || got.GetCaller().GetName() != "operator" {
+		t.Errorf("got the revision %v, want %q by operator", got, want)
+	}
+}
+
+func TestSettingTheSameValueChangesNothing(t *testing.T) {
+	c, _, _ := rotating(t)
+	c.ok(c.setSecret("db", "wrong"))
+	if s := c.store.Read(); s.Secret("db").GetRevision() != 2 || s.Pool("zk").GetMetadata().GetGeneration() != 2 {
+		t.Errorf("got revision %d and generation %d, want 2 and 2", s.Secret("db").GetRevision(), s.Pool("zk").GetMetadata().GetGeneration())
+	}
+}
+
+func TestUndoTakesASecretBack(t *testing.T) {
+	c, machines, _ := rotating(t)
+	api := provisionrv1.NewRolloutServiceClient(c.as(operator))
+	for _, dryRun := range []bool{true, false} {
+		undone, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", DryRun: dryRun})
+		c.ok(err)
+		want := &provisionrv1.FieldChange{Path: "secrets[db]", Before: "revision 2", After: "revision 1"}
+		if got := undone.GetChange(); len(got.GetFields()) != 1 || !proto.Equal(got.Fields[0], want) || len(got.GetMachines()) != 3 {
+			t.Errorf("dry run %v: got %v, want %v on 3 machines", dryRun, got, want)
+		}
+	}
+	applied, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: poolWithSecret()})
+	c.ok(err)
+	if got := applied.Changes[0]; got.GetAction() != actionNone || !strings.Contains(fmt.Sprint(got.GetWarnings()), "keeps revision 1 of secret db") {
+		t.Errorf("got %v, want no change and a warning", got)
+	}
+	if got, want := c.valuesOf(machines), []string{"good", "good", "good"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestEarlierValuesOutliveANewDataKey(t *testing.T) {
+	c, machines, _ := rotating(t)
+	commands, err := c.authority.Evict("")
+	c.ok(err)
+	for _, command := range commands {
+		c.do(command)
+	}
+	if got, want := c.valuesOf(machines), []string{"wrong", "good", "good"}; !slices.Equal(got, want) || c.store.Read().SealedKey().GetOldest() != 2 {
+		t.Errorf("got %q, want %q with only the new key", got, want)
 	}
 }

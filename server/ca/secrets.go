@@ -50,11 +50,15 @@ func (a *CA) decrypt(records Records, purpose string, ciphertext []byte) ([]byte
 // resealBytes bounds the ciphertexts of one command, in bytes: a log entry holds 1 MiB.
 const resealBytes = 512 << 10
 
-// reseal re-encrypts all secrets and returns them in parts that fit into a command each.
+// reseal re-encrypts all values of all secrets and returns them in parts that fit into a command each.
 func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, error) {
+	var values []*provisionrv1.Secret
+	for s := range records.Secrets() {
+		values = append(append(values, s), s.GetEarlier()...)
+	}
 	var parts [][]*provisionrv1.Secret
 	size := resealBytes
-	for s := range records.Secrets() {
+	for _, s := range values {
 		purpose := purposeSecret(s.GetMetadata().GetName(), s.GetRevision())
 		value, err := old.Open(purpose, s.GetCiphertext())
 		if err != nil {

@@ -3,6 +3,7 @@ package change
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/findings"
@@ -58,6 +59,9 @@ func (w *planner) haltOnFailure() bool {
 		if why == "" {
 			continue
 		}
+		if len(w.Secrets) > 0 {
+			why = fmt.Sprintf("secret %s changed, and %s", strings.Join(w.Secrets, " and secret "), why)
+		}
 		op := Halt
 		if w.Undo {
 			op = Undo
@@ -70,7 +74,7 @@ func (w *planner) haltOnFailure() bool {
 
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
 func (w *planner) failsToProve(s Slot) string {
-	if w.blamesGeneration(s) && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
+	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
 		return fmt.Sprintf("%s fails with it: %s", s.Name, findings.Line(s.Failure))
 	}
 	if !w.overdue(s) {
@@ -83,8 +87,8 @@ func (w *planner) failsToProve(s Slot) string {
 	return why
 }
 
-// blamesGeneration reports whether a machine has a failure that the newest generation may have caused.
-func (w *planner) blamesGeneration(s Slot) bool {
+// blamesGeneration reports whether a machine has a failure that its target generation may have caused.
+func (s Slot) blamesGeneration() bool {
 	switch s.Failure.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		return false
@@ -94,7 +98,7 @@ func (w *planner) blamesGeneration(s Slot) bool {
 		return true // An agent that cannot run a generation reports that under the one before.
 	}
 	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
-	return s.Failure.GetGeneration() == w.Generation
+	return s.Failure.GetGeneration() == s.Wanted
 }
 
 // lasts reports whether a failure is more than a hiccup. One that is older than the rollout gets time even if it is final, because the
@@ -120,9 +124,11 @@ func (w *planner) overdue(s Slot) bool {
 // the likely cause. Once all machines may have it, that needs a restart: a resize is a generation too, and breaks nothing.
 func (w *planner) failsSoonAfter(s Slot) bool {
 	changed := s.Restarted || w.Settled != w.Generation
-	if !changed || !s.Down || !w.blamesGeneration(s) {
-		return false
-	}
+	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.lasts(s.Failure)
+}
+
+// soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.
+func (w *planner) soonAfterProof(s Slot) bool {
 	soon := max(Deadline(w.Policy), w.Policy.GetHealthyFor().AsDuration())
-	return s.Failure.GetSince().AsTime().Before(s.ProvenAt.Add(soon)) && w.lasts(s.Failure)
+	return s.Failure.GetSince().AsTime().Before(s.ProvenAt.Add(soon))
 }

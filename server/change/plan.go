@@ -109,91 +109,6 @@ func (w *planner) endTurns() {
 	}
 }
 
-// release gives the newest generation to the next machines.
-func (w *planner) release() {
-	if w.Settled == w.Generation {
-		return
-	}
-	var has, others []Slot
-	var broken []string
-	serving := false
-	for _, s := range w.Slots {
-		serving = serving || s.Served
-		if s.Wanted == w.Generation {
-			has = append(has, s)
-			continue
-		}
-		others = append(others, s)
-		if s.Served && !s.Ready && s.Machine != "" {
-			broken = append(broken, s.Machine)
-		}
-	}
-	switch {
-	case !serving:
-		w.step(Step{Op: Release})
-	case w.Halted != "":
-	case len(broken) > 0:
-		// The new generation may fix them.
-		w.step(Step{Op: Release, Machines: broken})
-	case w.Paused != "":
-	case len(has) == 0 || w.passed(has):
-		w.releaseWave(len(has), others)
-	}
-}
-
-// passed reports whether the machines that have the newest generation let the next wave begin.
-func (w *planner) passed(has []Slot) bool {
-	var since, reported time.Time
-	for _, s := range has {
-		if s.Proven != w.Generation {
-			return false
-		}
-		if !s.Ready {
-			w.waits(forMachine, s.Name, "%s has generation %d, and must be ready again before others get it", s.Name, w.Generation)
-			return false
-		}
-		// A machine that has recovered starts its time again.
-		since, reported = later(since, later(s.ProvenAt, s.Holder.GetStatus().GetSince().AsTime())), later(reported, s.Reported)
-	}
-	if healthyFor := w.Policy.GetHealthyFor().AsDuration(); !w.due(since.Add(healthyFor)) {
-		wait := w.waits(forWatch, "", "the machines that have generation %d must stay healthy for %s", w.Generation, healthyFor)
-		wait.Until = timestamppb.New(since.Add(healthyFor))
-		return false
-	}
-	if w.Policy.GetPause() && !w.Approved {
-		w.waits(forApproval, "", "generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
-		return false
-	}
-	return w.healthy(reported)
-}
-
-// releaseWave releases the generation to the machines of the next wave.
-func (w *planner) releaseWave(has int, others []Slot) {
-	w.sort(others)
-	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
-	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
-	if len(next) == len(others) && !slices.ContainsFunc(others, ignoresTurns) {
-		w.step(Step{Op: Release})
-		return
-	}
-	var machines []string
-	for _, s := range next {
-		if s.Machine == "" {
-			continue
-		}
-		if ignoresTurns(s) {
-			if !w.mayInterrupt() {
-				break
-			}
-			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d, at once: its agent is of an earlier release", w.Generation))
-		}
-		machines = append(machines, s.Machine)
-	}
-	if len(machines) > 0 {
-		w.step(Step{Op: Release, Machines: machines})
-	}
-}
-
 // sort puts machines into the order in which they are changed.
 func (w *planner) sort(slots []Slot) {
 	slices.SortStableFunc(slots, func(a, b Slot) int {
@@ -224,6 +139,7 @@ func (w *planner) grantTurns() {
 			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
 		case s.Ready:
 			ready = append(ready, s)
+		case w.Withholds(s.Slot):
 		case w.budget.MayRepair():
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}

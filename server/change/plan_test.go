@@ -138,6 +138,7 @@ func TestPlan(t *testing.T) {
 		}},
 		{name: "what fails gets the newest, in spite of the pool's checks", want: "release m-3", change: func(p *change.Pool) {
 			fail(&p.Slots[2], step, "bad file", now)
+			p.Since = now
 			p.Asks, p.Health = true, change.Health{At: now, Why: "no leader"}
 		}},
 		{name: "a trial that fails", want: "halt", change: func(p *change.Pool) {
@@ -271,5 +272,54 @@ func TestWindows(t *testing.T) {
 		if !open && !plan.Wake.After(moment) {
 			t.Errorf("at %s it wakes at %s", at, plan.Wake)
 		}
+	}
+}
+
+func TestBrakesHoldWhileMachinesFail(t *testing.T) {
+	before, after := now.Add(-time.Minute), now.Add(-time.Second)
+	outage := func(p *change.Pool, since time.Time) {
+		for i := range p.Slots {
+			fail(&p.Slots[i], check, "the database is down", since)
+		}
+	}
+	// breaks gives a machine the unproven generation 2, with which it fails.
+	breaks := func(p *change.Pool, i int, turn *provisionrv1.Turn) {
+		p.Slots[i].Wanted, p.Slots[i].Turn = 2, turn
+		fail(&p.Slots[i], crashLoop, "crash loop", before)
+	}
+	// waitForTurns makes generation 3 wait for a turn on every machine.
+	waitForTurns := func(p *change.Pool) {
+		p.Settled = 3
+		for i := range p.Slots {
+			p.Slots[i].Wanted, p.Slots[i].Want = 3, change.Want{Kind: change.InPlace}
+		}
+	}
+	turn := &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
+	for name, tt := range map[string]struct {
+		change                       func(*change.Pool)
+		free, unapproved, whenPaused string
+	}{
+		"an outage after the change":  {func(p *change.Pool) { outage(p, after) }, "release m-1", "release m-1", ""},
+		"an outage before the change": {func(p *change.Pool) { outage(p, before) }, "release m-1+m-2+m-3", "release m-1", ""},
+		"a correction during an outage": {func(p *change.Pool) { outage(p, after); breaks(p, 2, turn) },
+			"release m-3", "release m-3", "release m-3"},
+		"a correction for machines whose turns are over": {func(p *change.Pool) { breaks(p, 1, nil); breaks(p, 2, nil) },
+			"release m-2+m-3", "release m-2+m-3", "begin m-2"},
+		"a replacement that is coming up": {func(p *change.Pool) { p.Slots[2].Ready = false }, "release m-1", "release m-1", ""},
+		"an outage in the last wave":      {func(p *change.Pool) { waitForTurns(p); outage(p, after) }, "begin m-1", "begin m-1", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			plan := func(approval bool, paused string) string {
+				p := whole(3)
+				p.Generation, p.Since, p.Unproven = 3, now.Add(-10*time.Second), map[uint64]bool{2: true, 3: true}
+				p.Policy, p.Paused = &provisionrv1.RolloutPolicy{Pause: approval}, paused
+				tt.change(&p)
+				return steps(p.Plan(now))
+			}
+			got := []string{plan(false, ""), plan(true, ""), plan(false, "a freeze")}
+			if diff := cmp.Diff([]string{tt.free, tt.unapproved, tt.whenPaused}, got); diff != "" {
+				t.Errorf("free, unapproved and paused (-want +got):\n%s", diff)
+			}
+		})
 	}
 }

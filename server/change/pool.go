@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -31,6 +29,10 @@ type Pool struct {
 	Failed string
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
+	// Unproven holds the generations whose change has yet to be proven on all machines.
+	Unproven map[uint64]bool
+	// Secrets names those whose value the newest generation changes.
+	Secrets []string
 	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
 	// Slots are those up to Members, by index.
@@ -45,22 +47,23 @@ type Pool struct {
 // Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
 func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	name, generation, r, spec := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetRollout(), p.GetSpec()
+	current, proven := s.CurrentRevision(p), s.LastProven(name, generation)
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
-		Done: s.Revision(name, generation).GetProven(), Undo: mayUndo(s, p),
+		Done: current.GetProven(), Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
+		Undo: spec.GetRollout().GetOnFailure() == "undo" && proven != nil && s.Differs(current, proven),
 		Asks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}
 }
 
-// mayUndo reports whether a pool asks to be rolled back on failure, and that would change it.
-func mayUndo(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	if p.GetSpec().GetRollout().GetOnFailure() != "undo" {
-		return false
-	}
-	proven := s.LastProven(p.GetMetadata().GetName(), p.GetMetadata().GetGeneration())
-	return proven != nil && !proto.Equal(state.Reverted(p.GetSpec(), proven.GetSpec()), p.GetSpec())
+// NeedsApproval reports whether the newest generation may not go beyond its first wave yet.
+func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
+
+// Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
+func (p Pool) Withholds(s poolview.Slot) bool {
+	return (p.Paused != "" || p.Halted != "") && p.Unproven[s.Wanted] && s.Proven != s.Wanted && s.Turn == nil
 }
 
 // Slot is a slot of the pool's view, with what only the leader knows of it.
@@ -82,6 +85,11 @@ type Slot struct {
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
+}
+
+// failing reports whether the slot has served, and its machine has an agent but something keeps it from being ready.
+func (s Slot) failing() bool {
+	return s.Served && s.Machine != "" && !s.Ready && (s.Down || s.Failure != nil)
 }
 
 // away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.

@@ -2,6 +2,7 @@ package change_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,8 +19,6 @@ type machine struct {
 	runs uint64
 	// broken says that it does not serve for a reason of its own.
 	broken bool
-	// polite says that it served when its turn began.
-	polite bool
 }
 
 // world is a pool whose machines do what they are told, a step at a time.
@@ -32,6 +31,10 @@ type world struct {
 	bad map[uint64]bool
 	// unhealthy says that the pool's checks do not hold.
 	unhealthy bool
+	// outage says that every machine fails a check for an outside reason, while its service runs.
+	outage bool
+	// unapproved counts the machines that got the newest generation without approval, and not as a correction.
+	unapproved int
 }
 
 // act takes the steps of a plan that are not lost, as the leader would commit them.
@@ -44,8 +47,8 @@ func (w *world) act(lost func() bool) (idle bool) {
 		switch s.Op {
 		case change.Release:
 			for i := range w.Slots {
-				if len(s.Machines) == 0 || contains(s.Machines, w.Slots[i].Machine) {
-					w.Slots[i].Wanted = w.Generation
+				if len(s.Machines) == 0 || slices.Contains(s.Machines, w.Slots[i].Machine) {
+					w.release(i)
 				}
 			}
 			if len(s.Machines) == 0 {
@@ -61,6 +64,7 @@ func (w *world) act(lost func() bool) (idle bool) {
 			w.Halted, w.Failed = "", ""
 		case change.Done:
 			w.Done = true
+			clear(w.Unproven)
 		case change.Ask:
 			w.Health = change.Health{At: w.now, Why: map[bool]string{true: "no leader"}[w.unhealthy]}
 		}
@@ -68,11 +72,30 @@ func (w *world) act(lost func() bool) (idle bool) {
 	return len(plan.Steps) == 0
 }
 
-// begin checks the budget at the moment when a turn is given.
+// release checks the pause and the approval at the moment when a machine gets the newest generation.
+func (w *world) release(i int) {
+	s := &w.Slots[i]
+	corrects := !s.Ready && w.Unproven[w.machines[i].runs]
+	switch {
+	case s.Wanted == w.Generation:
+	case w.Paused != "" && (!corrects || s.Failure.GetSince().AsTime().After(w.Since)):
+		w.t.Fatalf("%s gets the paused generation %d, although no rollout had broken it", s.Name, w.Generation)
+	case w.Policy.GetPause() && !w.Approved && !corrects:
+		if w.unapproved++; w.unapproved > 1 {
+			w.t.Fatalf("%s gets generation %d after its first wave, without approval", s.Name, w.Generation)
+		}
+	}
+	s.Wanted = w.Generation
+}
+
+// begin checks the brakes and the budget at the moment when a turn is given.
 func (w *world) begin(s change.Step) {
 	slot := w.slot(s.Machine)
 	slot.Turn = &provisionrv1.Turn{Reason: s.Reason, Since: timestamppb.New(w.now), Deadline: timestamppb.New(s.Deadline)}
-	w.machines[slot.Index-1].polite = slot.Ready
+	pending := w.machines[slot.Index-1].runs != slot.Wanted && w.Unproven[slot.Wanted]
+	if (w.Paused != "" || w.Halted != "") && (slot.Ready || pending) {
+		w.t.Fatalf("%s gets a turn although the rollout is stopped: %s%s", slot.Name, w.Paused, w.Halted)
+	}
 	if !slot.Ready {
 		return
 	}
@@ -109,6 +132,10 @@ func (w *world) move() {
 			m.runs = s.Wanted
 			serves = !m.broken && !w.bad[m.runs]
 		}
+		kind := step
+		if serves && w.outage {
+			serves, kind = false, check
+		}
 		s.Want = change.Want{}
 		if m.runs != s.Wanted {
 			s.Want = change.Want{Kind: change.InPlace, Reason: "restart"}
@@ -116,7 +143,7 @@ func (w *world) move() {
 		if serves != s.Ready {
 			s.Ready, s.Down, s.Failure, s.Reported = true, false, nil, w.now
 			if !serves {
-				fail(s, step, "it does not start", w.now)
+				fail(s, kind, "it does not serve", w.now)
 			}
 		}
 		s.AtRest = serves && m.runs == s.Wanted
@@ -127,17 +154,8 @@ func (w *world) move() {
 	w.now = w.now.Add(time.Second)
 }
 
-func contains(list []string, s string) bool {
-	for _, one := range list {
-		if one == s {
-			return true
-		}
-	}
-	return false
-}
-
-// TestAnyHistory draws changes, good and bad, machines that fail by themselves, checks that do not hold and steps that are lost: the
-// budget holds whenever a turn is given, and when the faults are over everything becomes what it should be and rests.
+// TestAnyHistory draws changes, good and bad, machines that fail by themselves, checks that do not hold, pauses and steps that are
+// lost: the budget, the pause and the approval hold at every step, and when the faults are over everything becomes what it should be and rests.
 func TestAnyHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 7).Draw(t, "machines")
@@ -146,12 +164,14 @@ func TestAnyHistory(t *testing.T) {
 		for i := range w.machines {
 			w.machines[i].runs = 1
 		}
+		w.Policy, w.Unproven = &provisionrv1.RolloutPolicy{Pause: rapid.Bool().Draw(t, "approval")}, map[uint64]bool{2: true}
 		respecify := func(bad bool) {
 			w.Generation++
-			w.bad[w.Generation], w.Halted, w.Done = bad, "", false
+			w.bad[w.Generation], w.Unproven[w.Generation], w.Since = bad, true, w.now
+			w.Halted, w.Done, w.Approved, w.unapproved = "", false, false, 0
 		}
 		for range rapid.IntRange(0, 60).Draw(t, "moves") {
-			switch at := rapid.IntRange(0, n-1).Draw(t, "at"); rapid.IntRange(0, 9).Draw(t, "event") {
+			switch at := rapid.IntRange(0, n-1).Draw(t, "at"); rapid.IntRange(0, 11).Draw(t, "event") {
 			case 0:
 				respecify(rapid.Bool().Draw(t, "bad"))
 			case 1:
@@ -162,15 +182,22 @@ func TestAnyHistory(t *testing.T) {
 				w.unhealthy = !w.unhealthy
 			case 4:
 				w.now = w.now.Add(time.Minute)
+			case 5:
+				w.outage = !w.outage
+			case 6:
+				w.Paused = map[string]string{"": "a freeze"}[w.Paused]
+			case 7:
+				w.Approved = true
 			}
 			w.act(func() bool { return rapid.IntRange(0, 3).Draw(t, "lost") == 0 })
 			w.move()
 		}
-		w.unhealthy = false
+		w.unhealthy, w.outage, w.Paused = false, false, ""
 		for i := range w.machines {
 			w.machines[i].broken = false
 		}
 		respecify(false)
+		w.Approved = true
 		quiet := 0
 		for range 40 * n {
 			if w.act(func() bool { return false }) {

@@ -47,13 +47,14 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error
 	if !ok {
 		refers = referencesOf(p)
 	}
-	context := v.context(refers)
+	secrets := v.secretRefs(p, refers.secrets)
+	context := v.context(secrets, refers.roles)
 	if !ok || known.context != context {
 		component, err := poolComponent(p, network.GetSpec().GetCidr(), v.poolsOf)
 		if err != nil {
 			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
-		component.Secrets = v.secretRefs(refers.secrets)
+		component.Secrets = secrets
 		known = cachedPool{members: membersOf(component), refers: refers, context: context}
 		if known.part, err = encode("pool", component); err != nil {
 			return cachedPool{}, err
@@ -82,22 +83,23 @@ func referencesOf(p *provisionrv1.Pool) references {
 }
 
 // context returns the current values of the references as a comparable string.
-func (v *view) context(r references) string {
+func (v *view) context(secrets []*agentv1.SecretRef, roles []string) string {
 	var b strings.Builder
-	for _, ref := range v.secretRefs(r.secrets) {
+	for _, ref := range secrets {
 		b.WriteString(ref.Name + "=" + strconv.FormatUint(ref.Revision, 10) + ";")
 	}
-	for _, role := range r.roles {
+	for _, role := range roles {
 		b.WriteString(role + ":" + strings.Join(v.poolsOf(role), ",") + ";")
 	}
 	return b.String()
 }
 
-// secretRefs returns the current revisions of secrets, with 0 for a missing one.
-func (v *view) secretRefs(names []string) []*agentv1.SecretRef {
+// secretRefs returns the revisions of secrets that a pool's generation uses, with 0 for a missing one.
+func (v *view) secretRefs(p *provisionrv1.Pool, names []string) []*agentv1.SecretRef {
+	r := v.s.CurrentRevision(p)
 	var refs []*agentv1.SecretRef
 	for _, name := range names {
-		refs = append(refs, &agentv1.SecretRef{Name: name, Revision: v.s.Secret(name).GetRevision()})
+		refs = append(refs, &agentv1.SecretRef{Name: name, Revision: v.s.SecretRevision(r, name)})
 	}
 	return refs
 }

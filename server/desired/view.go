@@ -88,8 +88,9 @@ func (v *view) compile(machineID string) (*State, error) {
 
 // waits reports whether a machine must wait for a turn before it interrupts a service.
 func (v *view) waits(m *provisionrv1.Machine) bool {
-	return v.s.FeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil &&
-		!state.AtOnce(v.s.Pool(m.GetSpec().GetPool()), m)
+	pool := v.s.Pool(m.GetSpec().GetPool())
+	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
+	return v.s.FeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil && !atOnce
 }
 
 // own encodes the machine's own component.

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -20,7 +21,9 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	if wanted.GetSpec() == nil {
 		return errs.New(errs.Invalid, "pool %s has no spec", clip(name, maxName))
 	}
-	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
+	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) &&
+		maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), a.CurrentRevision(present).GetSecrets())
+	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
 	if err != nil || what == unchanged {
 		return err
 	}
@@ -214,7 +217,7 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 		a.ReleaseName(n)
 	}
 	for _, r := range slices.Collect(a.Revisions(name)) {
-		a.Delete(r)
+		a.deleteRevision(r)
 	}
 	a.Delete(pool)
 	a.names = true

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,96 +13,6 @@ import (
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// maxRevisions is how many revisions of a pool are kept, in addition to those in use.
-const maxRevisions = 20
-
-// startRollout records a new generation's revision and starts its rollout, before the pool is stored. The trial is skipped if the change does
-// not affect machines, was proven before, or no machine is in service yet.
-func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) {
-	pool.Rollout = present.GetRollout()
-	generation := pool.GetMetadata().GetGeneration()
-	if a.FeatureLevel() < state.LevelProven || present.GetMetadata().GetGeneration() == generation {
-		return
-	}
-	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}
-	if present != nil {
-		r.Paused = present.GetRollout().GetPaused()
-		if a.Revision(present.GetMetadata().GetName(), present.GetMetadata().GetGeneration()) == nil {
-			a.Put(&provisionrv1.Revision{Pool: present.GetMetadata().GetName(), Generation: present.GetMetadata().GetGeneration(), Spec: present.GetSpec(), At: present.GetRollout().GetSince()})
-		}
-		if a.serves(pool.GetMetadata().GetName()) {
-			if !a.triedBefore(present, pool) {
-				r.Settled = state.Wanted(present, nil)
-				a.continueTrial(present, pool, r)
-			}
-			if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
-				r.Members = state.Members(present)
-			}
-		}
-	}
-	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
-	pool.Rollout = r
-	a.Put(&provisionrv1.Revision{
-		Pool: pool.GetMetadata().GetName(), Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller(),
-		Undo: a.request.GetCommand().GetApplyObjects().GetUndo(),
-	})
-	a.forgetRevisions(pool)
-}
-
-// continueTrial carries the trial's state over to a generation with the same machine configuration, for example after scaling.
-func (a *applier) continueTrial(present, pool *provisionrv1.Pool, r *provisionrv1.Rollout) {
-	before := present.GetRollout()
-	if before == nil || !state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
-		return
-	}
-	r.Halted, r.Failed, r.Failure = before.GetHalted(), before.GetFailed(), before.GetFailure()
-	if before.GetApproved() == present.GetMetadata().GetGeneration() {
-		r.Approved = pool.GetMetadata().GetGeneration()
-	}
-}
-
-// serves reports whether any slot of a pool has served.
-func (a *applier) serves(pool string) bool {
-	for slot := range a.SlotsOf(pool) {
-		if slot.GetServed() || a.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
-			return true
-		}
-	}
-	return false
-}
-
-// triedBefore reports whether the pool's machine configuration equals that of its settled generation, or of one proven on all machines.
-func (a *applier) triedBefore(present, pool *provisionrv1.Pool) bool {
-	if state.SameForMachines(pool.GetSpec(), a.PoolAt(present, state.Wanted(present, nil)).GetSpec()) {
-		return true
-	}
-	for r := range a.Revisions(pool.GetMetadata().GetName()) {
-		if r.GetProven() && state.SameForMachines(pool.GetSpec(), r.GetSpec()) {
-			return true
-		}
-	}
-	return false
-}
-
-// forgetRevisions drops the oldest revisions beyond the bound, except those that machines have, the last that was proven, and the
-// first, which shows whether the pool was created with the first release's defaults.
-func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
-	name := pool.GetMetadata().GetName()
-	all := slices.Collect(a.Revisions(name))
-	if len(all) <= maxRevisions {
-		return
-	}
-	kept := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
-	for m := range a.MachinesOf(name) {
-		kept[state.Wanted(pool, m)] = true
-	}
-	for _, r := range all[:len(all)-maxRevisions] {
-		if !kept[r.GetGeneration()] {
-			a.Delete(r)
-		}
-	}
-}
 
 // editRollout returns a copy of a pool with a mutable rollout. The specification is shared.
 func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
@@ -319,22 +228,6 @@ func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Erro
 	a.names = true
 	a.event("PoolResized", fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size), false, name, nil)
 	return a.fitSlots(pool)
-}
-
-// proveRevision records that the current generation is proven on all machines of its pool.
-func (a *applier) proveRevision(pool *provisionrv1.Pool) {
-	name, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
-	r := a.Revision(name, generation)
-	if r.GetProven() {
-		return
-	}
-	if r == nil {
-		r = &provisionrv1.Revision{Pool: name, Generation: generation, Spec: pool.GetSpec(), At: pool.GetRollout().GetSince()}
-	}
-	r = state.ShallowCopy(r)
-	r.Proven = true
-	a.Put(r)
-	a.event("RolloutDone", fmt.Sprintf("generation %d is proven on all machines of pool %s", generation, name), false, name, nil)
 }
 
 func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -165,5 +167,102 @@ func TestRevisionsAreBounded(t *testing.T) {
 	}
 	if len(kept) != maxRevisions+2 || kept[0] != 1 || kept[1] != 2 {
 		t.Errorf("kept generations %v", kept)
+	}
+}
+
+func (w *world) done() { w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Done: true})) }
+
+// prove releases the current generation to the pool zk, whose machines prove it.
+func (w *world) prove() {
+	w.must(release(0))
+	for _, id := range []string{"m-1", "m-2", "m-3"} {
+		w.proves(id)
+	}
+	w.done()
+}
+
+func TestAnEarlierSpecGetsPastNoPause(t *testing.T) {
+	w := serve(t)
+	w.done()
+	w.must(zoned("Europe/Berlin", 3))
+	w.prove()
+	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
+	w.must(zoned("", 3))
+	if got, want := w.wanted(), [4]uint64{2, 2, 2, 2}; got != want {
+		t.Errorf("got generations %v, want %v", got, want)
+	}
+}
+
+func TestResizeKeepsTheFirstWave(t *testing.T) {
+	w := serve(t)
+	w.must(zoned("Europe/Berlin", 3))
+	w.must(release(2, "m-2"))
+	w.must(scale("zk", 4))
+	if got, want := w.wanted(), [4]uint64{1, 3, 1, 1}; got != want {
+		t.Errorf("got generations %v, want %v", got, want)
+	}
+}
+
+func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
+	w := serve(t)
+	w.done()
+	w.must(zoned("Europe/Berlin", 3))
+	w.must(release(2))
+	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-2 fails with it"), Failed: "zk-2"}))
+	w.must(scale("zk", 4))
+	if got := w.store.Read().Pool("zk").GetRollout(); got.GetHalted() == "" || got.GetFailed() != "zk-2" {
+		t.Errorf("got the rollout %v, want it halted by zk-2", got)
+	}
+}
+
+func TestResizesDisplaceNoChange(t *testing.T) {
+	w := serve(t)
+	w.done()
+	for _, zone := range []string{"Europe/Rome", "Europe/Berlin", "Europe/Paris"} {
+		w.must(zoned(zone, 3))
+		w.prove()
+	}
+	for i := range uint32(5 * maxRevisions) {
+		w.must(scale("zk", 4+i%2))
+		w.prove()
+	}
+	w.must(scale("zk", 3))
+	s := w.store.Read()
+	if got := s.UndoTarget(s.Pool("zk")).GetSpec().GetTimezone(); got != "Europe/Berlin" {
+		t.Errorf("undo goes to %q, want Europe/Berlin", got)
+	}
+	if n := len(slices.Collect(s.Revisions("zk"))); n != 4+maxRevisions || s.Revision("zk", 2) == nil {
+		t.Errorf("got %d revisions, want the 4 changes and the last %d resizes", n, maxRevisions)
+	}
+}
+
+func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
+	w := serve(t)
+	w.done()
+	w.must(zoned("Europe/Berlin", 3))
+	for i := range uint32(2 * maxRevisions) {
+		w.must(scale("zk", 4+i%2))
+	}
+	w.prove()
+	s := w.store.Read()
+	for _, generation := range []uint64{2, 5} {
+		if got := poolview.Outcome(s, s.Pool("zk"), generation); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+			t.Errorf("got %q, want it proven", got.GetMessage())
+		}
+	}
+}
+
+func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
+	w := serve(t)
+	w.done()
+	w.must(zoned("Europe/Rome", 3))
+	w.prove()
+	for i := range 2 * maxRevisions {
+		w.must(zoned([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
+	}
+	w.prove()
+	w.must(scale("zk", 4))
+	if s := w.store.Read(); s.UndoTarget(s.Pool("zk")).GetGeneration() != 2 {
+		t.Errorf("undo goes to %v, want generation 2", s.UndoTarget(s.Pool("zk")))
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // recordJobs stores which machines are running jobs.
@@ -78,44 +77,11 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	if err := a.resize(pool, c.GetSize(), 0); err != nil {
 		return err
 	}
-	a.continueRollout(pool)
-	a.forgetResizes(a.Pool(name))
+	// Nobody asked to lift the rollout's halt, restart its deadlines or try it on other machines.
+	resized, r := proto.CloneOf(a.Pool(name)), pool.GetRollout()
+	resized.Rollout.Halted, resized.Rollout.Failed, resized.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
+	a.Put(resized)
+	a.keepFirstWaves(pool, resized)
+	a.forgetResizes(resized, 0)
 	return nil
-}
-
-// continueRollout carries a rollout over to the generation that an automatic resize made. Nobody asked to lift its halt, restart its
-// deadlines or try it on other machines.
-func (a *applier) continueRollout(before *provisionrv1.Pool) {
-	name, r := before.GetMetadata().GetName(), before.GetRollout()
-	pool := proto.CloneOf(a.Pool(name))
-	pool.Rollout.Halted, pool.Rollout.Failed, pool.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
-	a.Put(pool)
-	for _, m := range slices.Collect(a.MachinesOf(name)) {
-		if release := m.GetStatus().GetRelease(); release == before.GetMetadata().GetGeneration() && release > r.GetSettled() {
-			m = proto.CloneOf(m)
-			m.Status.Release, m.Metadata.Version = pool.GetMetadata().GetGeneration(), a.version
-			a.Put(m)
-		}
-	}
-}
-
-// forgetResizes drops unused revisions that only changed the size, or they would push users' changes out of the history.
-func (a *applier) forgetResizes(pool *provisionrv1.Pool) {
-	name := pool.GetMetadata().GetName()
-	used := map[uint64]bool{pool.GetMetadata().GetGeneration(): true, state.Wanted(pool, nil): true}
-	for m := range a.MachinesOf(name) {
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			used[state.Wanted(pool, m)], used[m.GetStatus().GetProvenGeneration()] = true, true
-		}
-	}
-	var kept *provisionrv1.Revision
-	for _, r := range slices.Collect(a.Revisions(name)) {
-		spec := proto.CloneOf(r.GetSpec())
-		spec.Size = kept.GetSpec().GetSize()
-		if !used[r.GetGeneration()] && proto.Equal(spec, kept.GetSpec()) && (kept.GetProven() || !r.GetProven()) {
-			a.Delete(r)
-		} else {
-			kept = r
-		}
-	}
 }

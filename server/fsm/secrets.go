@@ -20,8 +20,8 @@ const (
 	maxCiphertext = 64<<10 + 64
 )
 
-// putSecret creates or replaces a secret. It refuses the second of two updates based on the same value, and a value encrypted with an
-// outdated data key, which would never be re-encrypted.
+// putSecret creates a secret, or replaces its value and rolls that out. It refuses the second of two updates based on the same value, and
+// a value encrypted with an outdated data key, which would never be re-encrypted.
 func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	wanted := c.GetSecret()
 	name := wanted.GetMetadata().GetName()
@@ -46,17 +46,26 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	case present == nil && count(a.Secrets(), maxSecrets) >= maxSecrets:
 		return errs.New(errs.Exhausted, "there are %d secrets, which is the limit", maxSecrets)
 	}
+	if c.GetSameValue() && present != nil {
+		return a.rollOutSecret(name)
+	}
+	earlier, err := a.earlierValues(present)
+	if err != nil {
+		return err
+	}
 	// Setting a value keeps the labels and annotations.
 	if present != nil {
 		m.Labels, m.Annotations = present.GetMetadata().GetLabels(), present.GetMetadata().GetAnnotations()
 	}
-	a.Put(&provisionrv1.Secret{Metadata: m, Revision: wanted.GetRevision(), Ciphertext: wanted.GetCiphertext(), KeyVersion: wanted.GetKeyVersion()})
+	a.Put(&provisionrv1.Secret{
+		Metadata: m, Revision: wanted.GetRevision(), Ciphertext: wanted.GetCiphertext(), KeyVersion: wanted.GetKeyVersion(), Earlier: earlier,
+	})
 	reason := "SecretChanged"
 	if what == created {
 		reason = "SecretCreated"
 	}
 	a.event(reason, fmt.Sprintf("secret %s is at revision %d", name, wanted.GetRevision()), false, "", nil)
-	return nil
+	return a.rollOutSecret(name)
 }
 
 func (a *applier) deleteSecret(name string) *errs.Error {
@@ -75,6 +84,7 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 	for z := range a.ZonesWithSecret(name) {
 		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
 	}
+	a.pinSecret(secret) // What was proven with this value is not proven with that of a later secret of the same name.
 	a.Delete(secret)
 	// A tombstone lets a later secret of the same name continue the numbering. The oldest is dropped when there are too many.
 	if count(a.DeletedSecrets(), maxSecrets) >= maxSecrets {
@@ -93,24 +103,28 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secret) *errs.Error {
 	for _, wanted := range secrets {
 		name := clip(wanted.GetMetadata().GetName(), maxName)
-		present := a.Secret(name)
+		secret := proto.CloneOf(a.Secret(name))
+		values := append([]*provisionrv1.Secret{secret}, secret.GetEarlier()...)
+		i := slices.IndexFunc(values, func(v *provisionrv1.Secret) bool { return v.GetRevision() == wanted.GetRevision() })
 		switch {
-		case present == nil || present.GetRevision() != wanted.GetRevision():
+		case secret == nil || i < 0:
 			return errs.New(errs.Conflict, "secret %s was changed while the data key was rotated", name).WithHint("try again")
 		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxCiphertext:
 			return errs.New(errs.Invalid, "secret %s is not encrypted with data key %d", name, key.GetNewest())
 		}
-		secret := proto.CloneOf(present)
-		secret.Ciphertext, secret.KeyVersion = wanted.GetCiphertext(), wanted.GetKeyVersion()
+		values[i].Ciphertext, values[i].KeyVersion = wanted.GetCiphertext(), wanted.GetKeyVersion()
 		a.Put(secret)
 	}
 	return nil
 }
 
-// leavesBehind returns the first secret whose key version is outside the range of key, or "".
+// leavesBehind returns the first secret with a value whose key version is outside the range of key, or "".
 func (a *applier) leavesBehind(key *raftlogv1.SealedKey) string {
+	outside := func(s *provisionrv1.Secret) bool {
+		return s.GetKeyVersion() < key.GetOldest() || s.GetKeyVersion() > key.GetNewest()
+	}
 	for s := range a.Secrets() {
-		if s.GetKeyVersion() < key.GetOldest() || s.GetKeyVersion() > key.GetNewest() {
+		if outside(s) || slices.ContainsFunc(s.GetEarlier(), outside) {
 			return s.GetMetadata().GetName()
 		}
 	}

@@ -16,10 +16,18 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 		out.State, out.Message = state, fmt.Sprintf("generation %d of pool %s ", generation, name)+fmt.Sprintf(format, args...)
 		return out
 	}
+	var this *provisionrv1.Revision
+	for r := range s.Revisions(name) {
+		if r.GetGeneration() <= generation && generation <= r.GetGeneration()+r.GetResizes() {
+			this = r
+		}
+	}
 	for g := generation; ; g++ {
-		this, next, halted := s.Revision(name, g), s.Revision(name, g+1), p.GetRollout().GetHalted()
+		proven := this.GetProven() && this.GetGeneration() == g
+		g = max(g, this.GetGeneration()+this.GetResizes())
+		next, halted := s.Revision(name, g+1), p.GetRollout().GetHalted()
 		switch {
-		case this.GetProven():
+		case proven:
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
 		case g >= current && halted != "":
 			out.Failure = findings.OnSlot(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
@@ -33,11 +41,12 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 		case this == nil || next == nil:
 			out.EndedBy = g + 1
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED, "was superseded, and its history is no longer kept")
-		case !state.SameForMachines(this.GetSpec(), next.GetSpec()):
+		case !state.SameOnMachines(this, next):
 			out.EndedBy = g + 1
 			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
 				"was superseded by generation %d, from %s, before it was proven on all machines", g+1, next.GetCaller().GetName())
 		}
+		this = next
 	}
 }
 

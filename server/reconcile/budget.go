@@ -7,6 +7,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -17,6 +18,8 @@ type budget struct {
 	safety safety
 	// view includes what only the leader knows, and what this plan has decided so far.
 	view *poolview.Pool
+	// rollout is the part of the input for package change that comes from the pool's record.
+	rollout change.Pool
 	// slots holds the pool's member slots that have at least one machine, by index.
 	slots map[uint32]*slot
 	// failures counts the machines that failed to come up, by index and generation.
@@ -52,7 +55,7 @@ type candidate struct {
 func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) *budget {
 	b := &budget{
 		pool: pool, safety: safetyOf(pool), slots: map[uint32]*slot{}, failures: map[try]int{}, tried: map[uint32]bool{}, past: map[uint64]*provisionrv1.Pool{},
-		view: poolview.Of(p.Snapshot, pool), watched: map[string]time.Time{},
+		view: poolview.Of(p.Snapshot, pool), rollout: change.Of(p.Snapshot, pool), watched: map[string]time.Time{},
 	}
 	for _, m := range machines {
 		index, phase := m.GetSpec().GetIndex(), m.GetStatus().GetPhase()
@@ -125,16 +128,6 @@ func (b *budget) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool
 	return b.poolAt(p, state.Wanted(b.pool, m))
 }
 
-// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
-// the newest, or failed to come up with the settled one, which the newest may fix.
-func (b *budget) generationOf(index uint32) uint64 {
-	newest, settled := b.pool.GetMetadata().GetGeneration(), state.Wanted(b.pool, nil)
-	if newest != settled && b.pool.GetRollout().GetHalted() == "" && (b.tried[index] || b.failures[try{index, settled}] > 0) {
-		return newest
-	}
-	return settled
-}
-
 // replaceFailed terminates a machine that never came up, once its back-off is over or it is outdated. It served nobody, so it
 // does not count against the budget.
 func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
@@ -145,7 +138,7 @@ func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	if why := p.outdated(b, m); why != "" {
+	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) {
 		b.lost = append(b.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }

@@ -91,7 +91,7 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 
 // rolloutInput builds the input for package change.
 func (b *budget) rolloutInput(p *planner) change.Pool {
-	c := change.Of(p.Snapshot, b.pool)
+	c := b.rollout
 	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
 	c.Done = c.Done || !p.hasTurns
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
@@ -106,6 +106,36 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 		}
 	}
 	return c
+}
+
+// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
+// the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
+// too, unless the settled generation is itself unproven.
+func (b *budget) generationOf(index uint32) uint64 {
+	r := b.rollout
+	fails := func(index uint32) bool { return b.failures[try{index, r.Settled}] > 0 }
+	switch {
+	case r.Settled == r.Generation, r.Halted != "":
+	case b.tried[index], fails(index) && r.Unproven[r.Settled]:
+		return r.Generation
+	case !fails(index), r.Paused != "":
+	case !r.NeedsApproval():
+		return r.Generation
+	case len(b.tried) == 0:
+		// The first of the failing slots stands in for the first wave.
+		for s := range b.view.Slots() {
+			if s.Index < index && s.Member && !s.Ready && fails(s.Index) {
+				return r.Settled
+			}
+		}
+		return r.Generation
+	}
+	return r.Settled
+}
+
+// withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
+func (b *budget) withholdsReplacement(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReplace() == "" && b.rollout.Withholds(b.view.Slot(m.GetSpec().GetIndex()))
 }
 
 // allUpToDate reports whether every member of the pool is up to date and none has a turn.

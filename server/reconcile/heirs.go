@@ -191,7 +191,7 @@ func (b *budget) promoteHeir(p *planner, s *slot) {
 	switch {
 	case s.noticed != "":
 		p.handOver(s, s.noticed)
-	case s.holder.GetStatus().GetPhase() != ready:
+	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
 	case b.view.Budget.MayHandOver() && b.mayHandOver(p, s):
 		b.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })

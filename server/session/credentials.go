@@ -91,9 +91,9 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		if !refers {
 			return nil, errs.New(errs.Denied, "the desired state of machine %s does not refer to the secret %q", machineID, name)
 		}
-		record := s.Secret(ref.GetName())
-		if ref.GetRevision() != revision || record.GetRevision() != revision {
-			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, record.GetRevision(), ref.GetRevision())
+		record := s.SecretAt(ref.GetName(), ref.GetRevision())
+		if record == nil || ref.GetRevision() != revision && !poolUses(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
+			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, revision, ref.GetRevision())
 		}
 		value, err := h.cfg.Secrets.OpenSecret(record)
 		if err != nil {
@@ -105,6 +105,16 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 		values = append(values, value)
 	}
 	return values, nil
+}
+
+// poolUses reports whether any kept generation of a pool has a value. A machine needs those of others to preview a rollout or an undo.
+func poolUses(s *state.Snapshot, pool string, ref *agentv1.SecretRef) bool {
+	for r := range s.Revisions(pool) {
+		if s.SecretRevision(r, ref.GetName()) == ref.GetRevision() {
+			return true
+		}
+	}
+	return false
 }
 
 // CertifyHost certifies the machine's SSH host keys for its slot, name and addresses.

@@ -193,6 +193,11 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%s: %q, error %v", what, got, err)
 		}
 	}
+	m.log.must(t, putSecret("db", 3))
+	got, err = ask(a, ref("db", 2), ref("db", 3))
+	if want := []string{"value 2 of db", "value 3 of db"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and the error %v, want the values of both generations", got, err)
+	}
 	if _, err := ask(a, make([]*agentv1.SecretRef, maxSecrets+1)...); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("too many: %v", err)
 	}

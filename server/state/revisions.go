@@ -2,6 +2,8 @@ package state
 
 import (
 	"iter"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,6 +29,52 @@ func (s *Snapshot) LastProven(pool string, beside uint64) *provisionrv1.Revision
 		}
 	}
 	return last
+}
+
+// CurrentRevision returns the revision of a pool's current generation, even if the pool predates revisions.
+func (s *Snapshot) CurrentRevision(p *provisionrv1.Pool) *provisionrv1.Revision {
+	name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+	if r := s.Revision(name, generation); r != nil {
+		return r
+	}
+	return &provisionrv1.Revision{Pool: name, Generation: generation, Spec: p.GetSpec(), At: p.GetRollout().GetSince()}
+}
+
+// Unproven returns the generations of a pool that bring machines a change which has yet to be proven on all of them. A resize brings
+// none, nor does a return to the last proven generation.
+func (s *Snapshot) Unproven(pool string) map[uint64]bool {
+	proven, unproven := s.LastProven(pool, 0), map[uint64]bool{}
+	for r := range s.Revisions(pool) {
+		if proven == nil || r.GetGeneration() > proven.GetGeneration() && !SameOnMachines(r, proven) {
+			unproven[r.GetGeneration()] = true
+		}
+	}
+	return unproven
+}
+
+// UndoTarget returns the revision that an undo goes back to, or nil: the last proven one before the pool's current configuration. If
+// that configuration is itself a return to it, still under way, going back [Snapshot.Differs] in nothing.
+func (s *Snapshot) UndoTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
+	current := s.CurrentRevision(p)
+	proven, changedSince := false, false
+	for _, r := range slices.Backward(slices.Collect(s.Revisions(current.GetPool()))) {
+		differs := s.Differs(current, r)
+		changedSince = changedSince || differs
+		switch {
+		case !r.GetProven():
+		case !changedSince:
+			proven = true
+		case differs || !proven:
+			return r
+		}
+	}
+	return nil
+}
+
+// Differs reports whether going back from the current revision to an earlier one would change the pool.
+func (s *Snapshot) Differs(current, earlier *provisionrv1.Revision) bool {
+	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) ||
+		!proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
 }
 
 // Wanted returns a machine's target generation: the settled one, or a newer one from an early wave. A nil machine stands for a new one.
@@ -66,6 +114,18 @@ func (s *Snapshot) PoolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 		return nil
 	}
 	return s.PoolAt(p, Wanted(p, m))
+}
+
+// SameOnMachines reports whether two revisions give machines the same spec and the same values of secrets.
+func SameOnMachines(a, b *provisionrv1.Revision) bool {
+	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && SameForMachines(a.GetSpec(), b.GetSpec())
+}
+
+// SameButForSize reports whether two revisions differ at most in their size.
+func SameButForSize(a, b *provisionrv1.Revision) bool {
+	resized := ShallowCopy(a.GetSpec())
+	resized.Size = b.GetSpec().GetSize()
+	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(resized, b.GetSpec())
 }
 
 // SameForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.

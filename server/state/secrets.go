@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -21,6 +22,43 @@ func (s *Snapshot) Secret(name string) *provisionrv1.Secret {
 // revision, so a new secret of the same name must continue the numbering.
 func (s *Snapshot) LastSecret(name string) *provisionrv1.Secret {
 	return get[*provisionrv1.Secret](s, TableSecrets, key(name))
+}
+
+// SecretAt returns a secret with the value that it had at a revision, or nil if that is not kept.
+func (s *Snapshot) SecretAt(name string, revision uint64) *provisionrv1.Secret {
+	secret := s.Secret(name)
+	for _, earlier := range secret.GetEarlier() {
+		if earlier.GetRevision() == revision {
+			return earlier
+		}
+	}
+	if secret.GetRevision() != revision {
+		return nil
+	}
+	return secret
+}
+
+// SecretRevision returns the revision of a secret that a revision of a pool uses, or 0 if the secret does not exist. r may be nil.
+func (s *Snapshot) SecretRevision(r *provisionrv1.Revision, name string) uint64 {
+	return cmp.Or(r.GetSecrets()[name], s.Secret(name).GetRevision())
+}
+
+// KeptSecrets returns the earlier revisions of secrets that a revision of a pool uses, as far as their values are still kept.
+func (s *Snapshot) KeptSecrets(r *provisionrv1.Revision) map[string]uint64 {
+	kept := maps.Clone(r.GetSecrets())
+	maps.DeleteFunc(kept, func(name string, revision uint64) bool { return s.SecretAt(name, revision) == nil })
+	return kept
+}
+
+// ChangedSecrets returns the sorted names of the secrets that two revisions of a pool both use, with different values.
+func ChangedSecrets(a, b *provisionrv1.Revision) []string {
+	if maps.Equal(a.GetSecrets(), b.GetSecrets()) {
+		return nil
+	}
+	both := SecretsIn(a.GetSpec())
+	return slices.DeleteFunc(SecretsIn(b.GetSpec()), func(name string) bool {
+		return !slices.Contains(both, name) || a.GetSecrets()[name] == b.GetSecrets()[name]
+	})
 }
 
 // Secrets yields all secrets by name.
@@ -44,9 +82,12 @@ func (s *Snapshot) secrets(deleted bool) iter.Seq[*provisionrv1.Secret] {
 }
 
 // SecretsOf returns the names of the secrets that a pool's files and templates refer to, sorted, whether these exist or not.
-func SecretsOf(p *provisionrv1.Pool) []string {
+func SecretsOf(p *provisionrv1.Pool) []string { return SecretsIn(p.GetSpec()) }
+
+// SecretsIn is [SecretsOf] for a spec.
+func SecretsIn(spec *provisionrv1.PoolSpec) []string {
 	var names []string
-	for _, f := range p.GetSpec().GetFiles() {
+	for _, f := range spec.GetFiles() {
 		if f.GetSecret() != "" {
 			names = append(names, f.GetSecret())
 		}

@@ -137,7 +137,9 @@ func (f *fake) PutSecret(_ context.Context, r *provisionrv1.PutSecretRequest) (*
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.secrets[r.Name] = r.Value
-	return &provisionrv1.WriteResponse{}, nil
+	return &provisionrv1.WriteResponse{Rollouts: []*provisionrv1.RolloutStatus{
+		{Pool: "web", Generation: 4, State: "progressing"}, {Pool: "zk", Generation: 2, State: "paused", Reason: "a freeze"},
+	}}, nil
 }
 
 // ListSecrets shows, as its revision, how long a value is: the real one counts.

@@ -93,6 +93,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 	fmt.Fprintln(w, line)
 	d := details{w}
 	d.field("why", r.GetReason())
+	d.field("changes", strings.Join(r.GetChanges(), ", "))
 	d.field("rolls back", undoText(r))
 	d.field("next", r.GetNext())
 	committed := age(r.GetSince()) + " ago"

@@ -25,7 +25,8 @@ func newSecret(o *options) *cobra.Command {
 	set := &cobra.Command{
 		Use:   "set NAME [--from-file FILE | -]",
 		Short: "Create or update a secret",
-		Long: `Create or update a secret. The new value is sent immediately to the machines that use it.
+		Long: `Create or update a secret. A new value becomes a generation of each pool that uses it, and rolls out
+like any other change. "provisionr rollout undo" takes a pool back to the value it had.
 
 The value comes from --from-file, from standard input with -, or from a prompt. It is stored
 encrypted and is never shown again. Use it in a manifest with spec.files[].secret, or in a template
@@ -41,10 +42,14 @@ with {{ secret "NAME" }}.`,
 			return err
 		}
 		return o.run(func(ctx context.Context, c *client, args []string) error {
-			if _, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: requestID()}); err != nil {
+			set, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: requestID()})
+			if err != nil {
 				return err
 			}
 			fmt.Fprintf(o.streams.Out, "set secret %s\n", args[0])
+			for _, r := range set.GetRollouts() {
+				fmt.Fprintln(o.streams.Out, secretRolloutLine(r))
+			}
 			return nil
 		})(cmd, args)
 	}
@@ -64,6 +69,15 @@ with {{ secret "NAME" }}.`,
 		}),
 	}
 	return group("secret", "Manage secrets", set, all, remove)
+}
+
+// secretRolloutLine says how a pool gets a secret's new value.
+func secretRolloutLine(r *provisionrv1.RolloutStatus) string {
+	line := fmt.Sprintf("pool %s gets it as generation %d", r.GetPool(), r.GetGeneration())
+	if state := r.GetState(); state == "paused" || state == "halted" {
+		line += fmt.Sprintf(", but is %s: %s", state, clean(r.GetReason()))
+	}
+	return line + fmt.Sprintf("; follow it with `provisionr rollout status %s --wait`", r.GetPool())
 }
 
 // secretValue reads a value from a file, standard input or a prompt.

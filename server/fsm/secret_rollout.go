@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxEarlierValues bounds the earlier values of one secret. Beyond it the oldest goes, unless machines or an undo need it.
+const maxEarlierValues = 20
+
+// pinSecret makes the revisions of pools that use a secret's current value keep it, because it is about to be replaced. It reports
+// whether there are any.
+func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
+	if secret == nil || a.FeatureLevel() < state.LevelBrakes {
+		return false
+	}
+	name := secret.GetMetadata().GetName()
+	for _, pool := range slices.Collect(a.Pools()) {
+		if slices.Contains(state.SecretsOf(pool), name) {
+			a.recordRevision(pool)
+		}
+		for _, r := range slices.Collect(a.Revisions(pool.GetMetadata().GetName())) {
+			if r.GetSecrets()[name] != 0 || !slices.Contains(state.SecretsIn(r.GetSpec()), name) {
+				continue
+			}
+			secrets := map[string]uint64{name: secret.GetRevision()}
+			maps.Copy(secrets, r.GetSecrets())
+			r = state.ShallowCopy(r)
+			r.Secrets, pinned = secrets, true
+			a.Put(r)
+		}
+	}
+	return pinned
+}
+
+// earlierValues returns the values to keep of a secret that is about to get a new one.
+func (a *applier) earlierValues(secret *provisionrv1.Secret) ([]*provisionrv1.Secret, *errs.Error) {
+	if !a.pinSecret(secret) {
+		return secret.GetEarlier(), nil
+	}
+	name := secret.GetMetadata().GetName()
+	values := append(slices.Clone(secret.GetEarlier()), &provisionrv1.Secret{
+		Metadata: &provisionrv1.Metadata{Name: name}, Revision: secret.GetRevision(),
+		Ciphertext: secret.GetCiphertext(), KeyVersion: secret.GetKeyVersion(),
+	})
+	if len(values) <= maxEarlierValues {
+		return values, nil
+	}
+	needed := map[uint64]bool{}
+	for pool := range a.Pools() {
+		needed[a.UndoTarget(pool).GetSecrets()[name]] = true
+		for generation := range a.generationsInUse(pool) {
+			needed[a.Revision(pool.GetMetadata().GetName(), generation).GetSecrets()[name]] = true
+		}
+	}
+	i := slices.IndexFunc(values, func(v *provisionrv1.Secret) bool { return !needed[v.GetRevision()] })
+	if i < 0 {
+		return nil, errs.New(errs.Exhausted, "pools still need %d earlier values of secret %s, which is the limit", maxEarlierValues, name).
+			WithHint("finish their rollouts first: `provisionr rollout status` lists them")
+	}
+	return slices.Delete(values, i, i+1), nil
+}
+
+// forgetValue drops an earlier value of a secret, unless a revision of a pool uses it.
+func (a *applier) forgetValue(name string, revision uint64) {
+	for pool := range a.Pools() {
+		for r := range a.Revisions(pool.GetMetadata().GetName()) {
+			if r.GetSecrets()[name] == revision {
+				return
+			}
+		}
+	}
+	if secret := a.Secret(name); secret != nil {
+		secret = state.ShallowCopy(secret)
+		secret.Earlier = slices.DeleteFunc(slices.Clone(secret.Earlier), func(v *provisionrv1.Secret) bool { return v.GetRevision() == revision })
+		a.Put(secret)
+	}
+}
+
+// rollOutSecret gives a new generation to each pool that has an earlier value of a secret.
+func (a *applier) rollOutSecret(name string) *errs.Error {
+	for _, present := range slices.Collect(a.Pools()) {
+		if a.CurrentRevision(present).GetSecrets()[name] == 0 || present.GetMetadata().GetDeleted() != nil {
+			continue
+		}
+		pool := proto.CloneOf(present)
+		pool.Metadata.Generation++
+		pool.Metadata.Version = a.version
+		if err := a.replacePool(present, pool, 0); err != nil {
+			return err
+		}
+		poolName := pool.GetMetadata().GetName()
+		a.event("PoolChanged", fmt.Sprintf("secret %s changed: pool %s gets revision %d", name, poolName, a.Secret(name).GetRevision()), false, poolName, nil)
+	}
+	return nil
+}
+
+// earlierSecrets returns the earlier revisions of secrets that a pool's next generation uses. A pool keeps those it has, so that no
+// apply brings back a value that was rolled back. Only an undo, or setting the secret, changes them.
+func (a *applier) earlierSecrets(present *provisionrv1.Pool, next *provisionrv1.PoolSpec) map[string]uint64 {
+	command := a.request.GetCommand()
+	undoneTo := a.Revision(present.GetMetadata().GetName(), command.GetApplyObjects().GetUndo().GetTo())
+	secrets := a.KeptSecrets(cmp.Or(undoneTo, a.CurrentRevision(present)))
+	if len(secrets) == 0 {
+		return nil
+	}
+	used, set := state.SecretsIn(next), command.GetPutSecret().GetSecret().GetMetadata().GetName()
+	maps.DeleteFunc(secrets, func(name string, _ uint64) bool { return name == set || !slices.Contains(used, name) })
+	return secrets
+}

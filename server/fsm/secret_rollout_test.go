@@ -1,0 +1,162 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// withSecret is a pool of three that has the secret db in a file.
+func withSecret(name, timezone string) *raftlogv1.Command {
+	o := pool(name, 3)
+	o.GetPool().Spec.Files, o.GetPool().Spec.Timezone = []*provisionrv1.File{{Path: "/a", Secret: "db"}}, timezone
+	return put(o)
+}
+
+// serveSecret has the pool zk proven as generation 2, with revision 1 of the secret db.
+func serveSecret(t *testing.T) *world {
+	w := serve(t)
+	w.must(putKey(1, 1, 1))
+	w.setSecret()
+	w.must(withSecret("zk", ""))
+	w.prove()
+	return w
+}
+
+func (w *world) nextValue() *raftlogv1.Command {
+	s := w.store.Read()
+	return putSecret(secret("db", s.LastSecret("db").GetRevision()+1, s.SealedKey().GetNewest(), "sealed"))
+}
+
+func (w *world) setSecret() { w.must(w.nextValue()) }
+
+func undoTo(generation uint64) *raftlogv1.Command {
+	c := withSecret("zk", "")
+	c.GetApplyObjects().Undo = &provisionrv1.Undo{To: generation}
+	return c
+}
+
+// wantValues checks the revisions of db that the three machines, and one that joins, are to have.
+func (w *world) wantValues(when string, want [4]uint64) {
+	s, got := w.store.Read(), w.wanted()
+	for i, generation := range got {
+		got[i] = s.SecretAt("db", s.SecretRevision(s.Revision("zk", generation), "db")).GetRevision()
+	}
+	if got != want {
+		w.t.Fatalf("%s: got the revisions %v of the secret, want %v", when, got, want)
+	}
+}
+
+func TestSecretRollsOutInWaves(t *testing.T) {
+	w := serveSecret(t)
+	w.setSecret()
+	w.wantValues("at first", [4]uint64{1, 1, 1, 1})
+	w.must(release(3, "m-2"))
+	w.wantValues("in the first wave", [4]uint64{1, 2, 1, 1})
+	w.must(release(3))
+	w.wantValues("in the last wave", [4]uint64{2, 2, 2, 2})
+}
+
+func TestUndoneValueReturnsOnlyWhenItIsSet(t *testing.T) {
+	w := serveSecret(t)
+	w.must(withSecret("other", ""))
+	w.setSecret()
+	w.prove()
+	w.must(undoTo(2))
+	w.wantValues("after the undo", [4]uint64{1, 1, 1, 1})
+	for _, c := range []*raftlogv1.Command{withSecret("zk", ""), withSecret("zk", "Europe/Rome"), scale("zk", 4)} {
+		w.must(c)
+		w.prove()
+		w.wantValues("after another change", [4]uint64{1, 1, 1, 1})
+	}
+	again := w.nextValue()
+	again.GetPutSecret().SameValue = true
+	w.must(again)
+	w.prove()
+	w.wantValues("after it was set again", [4]uint64{2, 2, 2, 2})
+	if got := w.store.Read().Revision("other", 2); got == nil || len(got.GetSecrets()) > 0 || w.store.Read().Revision("other", 3) != nil {
+		t.Errorf("got %v, want the other pool to have the new value as its generation 2, and no other", got)
+	}
+}
+
+func TestFirstValueCompletesTheGenerationThatNeedsIt(t *testing.T) {
+	w := serve(t)
+	w.must(putKey(1, 1, 1))
+	w.must(withSecret("zk", ""))
+	w.must(release(2, "m-1"))
+	w.setSecret()
+	if got, want := w.wanted(), [4]uint64{2, 1, 1, 1}; got != want || w.store.Read().Revision("zk", 3) != nil {
+		t.Errorf("got generations %v, want %v and no newer one", got, want)
+	}
+}
+
+func TestSecretCorrectsAFailureButOverrulesNoAbort(t *testing.T) {
+	for failed, want := range map[string]string{"zk-1": "", "": "stopped"} {
+		w := serveSecret(t)
+		w.must(withSecret("zk", "Europe/Rome"))
+		w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("stopped"), Failed: failed}))
+		w.setSecret()
+		if got := w.store.Read().Pool("zk").GetRollout().GetHalted(); got != want {
+			t.Errorf("halted by %q: got the halt %q, want %q", failed, got, want)
+		}
+	}
+}
+
+func TestEarlierValuesAreBounded(t *testing.T) {
+	w := serveSecret(t)
+	for range 3 * maxEarlierValues {
+		w.setSecret()
+	}
+	w.wantValues("after many values", [4]uint64{1, 1, 1, 1})
+	if n := len(w.store.Read().Secret("db").GetEarlier()); n > maxEarlierValues {
+		t.Errorf("got %d earlier values, want at most %d", n, maxEarlierValues)
+	}
+}
+
+func TestEarlierValuesGoWithTheirLastUse(t *testing.T) {
+	w := initialised(t)
+	w.must(putKey(1, 1, 1))
+	w.setSecret()
+	w.must(withSecret("a", ""))
+	w.must(withSecret("b", ""))
+	w.setSecret()
+	for _, step := range []struct {
+		pool string
+		left int
+	}{{"a", 1}, {"b", 0}} {
+		w.must(remove("pools", step.pool))
+		if got := len(w.store.Read().Secret("db").GetEarlier()); got != step.left {
+			t.Errorf("without pool %s: got %d earlier values, want %d", step.pool, got, step.left)
+		}
+	}
+}
+
+func TestDataKeyLeavesNoEarlierValueBehind(t *testing.T) {
+	w := serveSecret(t)
+	w.setSecret()
+	w.refuse(errs.Conflict, putKey(2, 2, 2, secret("db", 2, 2, "new")))
+	w.must(putKey(2, 2, 2, secret("db", 2, 2, "new"), secret("db", 1, 2, "resealed")))
+	if got := w.store.Read().SecretAt("db", 1); string(got.GetCiphertext()) != "resealed" {
+		t.Errorf("got %v, want it resealed", got)
+	}
+}
+
+func TestValueFromBeforeAnUpgradeIsKept(t *testing.T) {
+	w, begin := newWorld(t), initCommand()
+	begin.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
+	w.must(begin)
+	w.must(putKey(1, 1, 1))
+	w.setSecret()
+	w.must(withSecret("zk", ""))
+	for i, id := range []string{"m-1", "m-2", "m-3"} {
+		w.serving(id, "zk", uint32(i+1))
+	}
+	w.setSecret()
+	w.wantValues("before the upgrade", [4]uint64{2, 2, 2, 2})
+	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.setSecret()
+	w.wantValues("after the upgrade", [4]uint64{2, 2, 2, 2})
+}
