@@ -2,22 +2,32 @@ package spec
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/provisionr/provisionr/internal/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxShown bounds the text of one side of a change.
-const maxShown = 200
+// maxInline is the length in bytes up to which a list is easier to compare on one line than in a diff.
+const maxInline = 100
 
-// Diff lists the writable fields that differ between two defaulted objects of one kind, in proto order. A nil object counts as empty. List
-// items are matched by name or path if they have one, otherwise by index. apiVersion, kind and the object's name are ignored.
+// Diff lists the writable fields that differ between two defaulted objects of one kind, in proto order, with their whole values. A nil
+// object counts as empty. List items are matched by name or path if they have one, otherwise by index. Only apiVersion, kind, the
+// object's name and the order of a zone's records are ignored: callers do not apply an object without differences.
 func Diff(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
-	var changes []*provisionrv1.FieldChange
-	diffNodes(tree(before), tree(after), "", &changes)
-	return changes
+	d := differ{zone: before.GetZone() != nil}
+	d.compare(tree(before), tree(after), "")
+	return d.changes
+}
+
+type differ struct {
+	zone    bool
+	changes []*provisionrv1.FieldChange
 }
 
 func tree(o *provisionrv1.Object) *yaml.Node {
@@ -26,24 +36,27 @@ func tree(o *provisionrv1.Object) *yaml.Node {
 		return nil
 	}
 	n := node(m.ProtoReflect(), true)
-	kept := mapping()
+	out := mapping()
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		switch key := n.Content[i]; key.Value {
 		case "apiVersion", "kind":
 		case "metadata":
 			if rest := omitting(n.Content[i+1], "name"); len(rest.Content) > 0 {
-				kept.Content = append(kept.Content, key, rest)
+				out.Content = append(out.Content, key, rest)
 			}
 		default:
-			kept.Content = append(kept.Content, key, n.Content[i+1])
+			out.Content = append(out.Content, key, n.Content[i+1])
 		}
 	}
-	return kept
+	return out
 }
 
-// entry is a child of a mapping or list with the step that leads to it.
+// entry is a child of a mapping or list.
 type entry struct {
+	// step leads to it from its parent, and is unique among its siblings.
 	step string
+	// name is that of a list item, if it has one.
+	name string
 	node *yaml.Node
 }
 
@@ -55,71 +68,114 @@ func children(n *yaml.Node) []entry {
 	var out []entry
 	switch n.Kind {
 	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			out = append(out, entry{"." + n.Content[i].Value, n.Content[i+1]})
+		for pair := range slices.Chunk(n.Content, 2) {
+			out = append(out, entry{step: "." + pair[0].Value, node: pair[1]})
 		}
 	case yaml.SequenceNode:
-		for i, c := range n.Content {
-			if c.Kind != yaml.MappingNode {
+		uses := map[string]int{}
+		for i, item := range n.Content {
+			if item.Kind != yaml.MappingNode {
 				return nil
 			}
-			out = append(out, entry{itemStep(c, i), c})
+			name := entryName(item)
+			id := cmp.Or(name, strconv.Itoa(i))
+			step := "[" + id + "]"
+			if uses[id]++; uses[id] > 1 {
+				step += "#" + strconv.Itoa(uses[id])
+			}
+			out = append(out, entry{step, name, item})
 		}
 	}
 	return out
 }
 
-func itemStep(item *yaml.Node, index int) string {
-	for i := 0; i+1 < len(item.Content); i += 2 {
-		if k := item.Content[i].Value; k == "name" || k == "path" {
-			return "[" + item.Content[i+1].Value + "]"
-		}
+func byStep(entries []entry) map[string]*yaml.Node {
+	nodes := make(map[string]*yaml.Node, len(entries))
+	for _, e := range entries {
+		nodes[e.step] = e.node
 	}
-	return at("", index)
+	return nodes
 }
 
-func diffNodes(before, after *yaml.Node, path string, changes *[]*provisionrv1.FieldChange) {
+func (d *differ) compare(before, after *yaml.Node, path string) {
 	old, now := children(before), children(after)
-	report := func(a, b string) {
-		if a != b {
-			*changes = append(*changes, &provisionrv1.FieldChange{Path: strings.TrimPrefix(path, "."), Before: shorten(a, b), After: shorten(b, a)})
-		}
-	}
 	if old == nil && now == nil {
-		if a, b := inline(before), inline(after); a != b {
-			report(a, b)
-		} else {
-			report(quoted(before), quoted(after))
-		}
+		d.compareValues(before, after, path)
 		return
 	}
-	if path == ".spec.steps" && before != nil && after != nil {
-		report(entryNames(before), entryNames(after)) // A workflow's steps are matched by name, but their order matters.
-	}
-	find := func(entries []entry, step string) *yaml.Node {
-		for _, e := range entries {
-			if e.step == step {
-				return e.node
-			}
-		}
-		return nil
+	was, is := byStep(old), byStep(now)
+	if old != nil && now != nil && d.reordered(path, kept(old, is), kept(now, was), len(now)) {
+		d.compareValues(itemNames(old), itemNames(now), path)
 	}
 	for _, e := range old {
-		diffNodes(e.node, find(now, e.step), path+e.step, changes)
+		d.compare(e.node, is[e.step], path+e.step)
 	}
 	for _, e := range now {
-		if find(old, e.step) == nil {
-			diffNodes(nil, e.node, path+e.step, changes)
+		if was[e.step] == nil {
+			d.compare(nil, e.node, path+e.step)
 		}
 	}
 }
 
-func entryNames(list *yaml.Node) string {
-	var names []string
-	for _, entry := range list.Content {
-		names = append(names, entryName(entry))
+// reordered reports whether a list's order must be shown. old and now are the items that it has both before and after the change,
+// and size is its new length.
+func (d *differ) reordered(path string, old, now []string, size int) bool {
+	switch path[strings.LastIndexByte(path, '.')+1:] {
+	case "records":
+		if d.zone {
+			return false // They are stored by name.
+		}
+	case "steps", "undo", "rules", "egress":
+		if size > len(now) {
+			return true // The place of a new item decides what runs first, or which rule wins.
+		}
 	}
-	return strings.Join(names, ", ")
+	return !slices.Equal(old, now)
+}
+
+// kept returns the steps of the entries that are also in other.
+func kept(entries []entry, other map[string]*yaml.Node) (steps []string) {
+	for _, e := range entries {
+		if other[e.step] != nil {
+			steps = append(steps, e.step)
+		}
+	}
+	return steps
+}
+
+func itemNames(entries []entry) *yaml.Node {
+	names := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, e := range entries {
+		names.Content = append(names.Content, word(cmp.Or(e.name, e.step)))
+	}
+	return names
+}
+
+func (d *differ) compareValues(before, after *yaml.Node, path string) {
+	a, b := inline(before), inline(after)
+	if a == b {
+		if a, b = quoted(before), quoted(after); a == b {
+			return
+		}
+	}
+	change := &provisionrv1.FieldChange{Path: strings.TrimPrefix(path, "."), Before: a, After: b}
+	longList := cmp.Or(before, after).Kind == yaml.SequenceNode && max(len(a), len(b)) > maxInline
+	if longList || strings.Contains(a, "\n") || strings.Contains(b, "\n") {
+		change.Diff = linediff.Unified(asLines(before), asLines(after))
+	}
+	d.changes = append(d.changes, change)
+}
+
+// asLines writes a text as it is, and a list with one item per line. An item's further lines are indented.
+func asLines(n *yaml.Node) string {
+	if n == nil || n.Kind != yaml.SequenceNode {
+		return inline(n)
+	}
+	var out strings.Builder
+	for _, item := range n.Content {
+		out.WriteString(strings.ReplaceAll(item.Value, "\n", "\n  ") + "\n")
+	}
+	return out.String()
 }
 
 // quoted writes a value as JSON. Unlike inline, it distinguishes an empty string from none, and shows where list items end.
@@ -146,24 +202,4 @@ func inline(n *yaml.Node) string {
 		return "{}"
 	}
 	return n.Value
-}
-
-// shorten cuts a long text to the part around its first difference from other.
-func shorten(s, other string) string {
-	if len(s) <= maxShown {
-		return s
-	}
-	i := 0
-	for i < len(s) && i < len(other) && s[i] == other[i] {
-		i++
-	}
-	start := min(max(0, i-40), len(s)-maxShown)
-	out := strings.ToValidUTF8(s[start:start+maxShown], "")
-	if start > 0 {
-		out = "…" + out
-	}
-	if start+maxShown < len(s) {
-		out += "…"
-	}
-	return out
 }

@@ -9,13 +9,12 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/provisionr/provisionr/internal/linediff"
 )
 
 // Max is the size limit of a converge.Diff, in bytes.
 const Max = 4 << 10
-
-// maxCells bounds the table of the line comparison. Larger changes are shown as one block.
-const maxCells = 1 << 16
 
 // Contents returns the differing lines, prefixed with "-" or "+", or "" if there are none. For secret or binary content it shows only the
 // sizes.
@@ -28,10 +27,14 @@ func Contents(path string, before, after []byte, secret bool) string {
 	case !text(before) || !text(after):
 		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not text", path, len(before), len(after))
 	}
-	var b strings.Builder
-	b.WriteString(path + ":\n")
-	writeLines(&b, split(before), split(after))
-	return Bound(strings.TrimSuffix(b.String(), "\n"))
+	lines := []string{path + ":"}
+	for line := range strings.Lines(linediff.Unified(string(before), string(after))) {
+		// Context would crowd the differences out of events and proofs, and send lines that nobody has changed off the machine.
+		if line[0] != ' ' && line[0] != '@' {
+			lines = append(lines, strings.TrimSuffix(line, "\n"))
+		}
+	}
+	return Bound(strings.Join(lines, "\n"))
 }
 
 // Bound cuts s at a line's end so that it has at most Max bytes, and says how many lines were left out.
@@ -60,64 +63,3 @@ func Join(diffs ...string) string {
 }
 
 func text(b []byte) bool { return utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 }
-
-func split(b []byte) []string {
-	if len(b) == 0 {
-		return nil
-	}
-	lines := strings.Split(string(b), "\n")
-	if lines[len(lines)-1] == "" {
-		return lines[:len(lines)-1]
-	}
-	lines[len(lines)-1] += " (no newline at end)"
-	return lines
-}
-
-func writeLines(b *strings.Builder, before, after []string) {
-	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
-		before, after = before[1:], after[1:]
-	}
-	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
-		before, after = before[:len(before)-1], after[:len(after)-1]
-	}
-	if len(before)*len(after) > maxCells {
-		writeBlock(b, "-", before)
-		writeBlock(b, "+", after)
-		return
-	}
-	// common[i][j] is the length of the longest common subsequence of before[i:] and after[j:].
-	common := make([][]int, len(before)+1)
-	for i := range common {
-		common[i] = make([]int, len(after)+1)
-	}
-	for i := len(before) - 1; i >= 0; i-- {
-		for j := len(after) - 1; j >= 0; j-- {
-			if before[i] == after[j] {
-				common[i][j] = common[i+1][j+1] + 1
-			} else {
-				common[i][j] = max(common[i+1][j], common[i][j+1])
-			}
-		}
-	}
-	i, j := 0, 0
-	for i < len(before) && j < len(after) {
-		switch {
-		case before[i] == after[j]:
-			i, j = i+1, j+1
-		case common[i+1][j] >= common[i][j+1]:
-			writeBlock(b, "-", before[i:i+1])
-			i++
-		default:
-			writeBlock(b, "+", after[j:j+1])
-			j++
-		}
-	}
-	writeBlock(b, "-", before[i:])
-	writeBlock(b, "+", after[j:])
-}
-
-func writeBlock(b *strings.Builder, sign string, lines []string) {
-	for _, line := range lines {
-		b.WriteString(sign + line + "\n")
-	}
-}

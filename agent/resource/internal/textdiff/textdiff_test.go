@@ -20,7 +20,7 @@ func TestContents(t *testing.T) {
 		{"new", "", "a\nb\n", false, "/f:\n+a\n+b"},
 		{"changed line", "a\nb\nc\n", "a\nx\nc\n", false, "/f:\n-b\n+x"},
 		{"two places", "a\nb\nc\nd\n", "b\nc\nd\ne\n", false, "/f:\n-a\n+e"},
-		{"newline at the end", "a", "a\n", false, "/f:\n-a (no newline at end)\n+a"},
+		{"newline at the end", "a", "a\n", false, "/f:\n-a\n\\ No newline at end of file\n+a"},
 		{"secret", "password=1\n", "password=2\n", true, "/f: content differs (11 bytes, wanted 11); not shown, because the file is not world-readable"},
 		{"binary", "\x00", "a\n", false, "/f: content differs (1 bytes, wanted 2); not text"},
 	} {
