@@ -29,8 +29,6 @@ func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 	for i, from := range f.GetSshFrom() {
 		checkSource(d, at("spec.firewall.sshFrom", i), from, spec)
 	}
-	d.notEmpty("spec.firewall.sshFrom", len(f.GetSshFrom()), "omit it to allow any source; to allow none, list an unused address such as [192.0.2.1]")
-	d.notEmpty("spec.firewall.egress", len(f.GetEgress()), `leave it out to allow everything; to allow nothing, add the rule {name: none, ports: ["9"], to: [192.0.2.1]}`)
 	egress := f.GetEgress()
 	d.unique("spec.firewall.egress", len(egress), func(i int) (string, string) { return "name", egress[i].Name })
 	for i, r := range egress {

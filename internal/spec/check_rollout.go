@@ -18,14 +18,12 @@ const maxChecking = 10 * time.Minute
 func checkRollout(d *document, p *provisionrv1.RolloutPolicy) {
 	checkCommand(d, "spec.rollout.last", p.GetLast())
 	checkCommand(d, "spec.rollout.beforeLeaving", p.GetBeforeLeaving())
-	d.notEmpty("spec.rollout.windows", len(p.GetWindows()), "omit it to allow any time; to stop all interruptions, run `provisionr rollout pause POOL`")
 	for i, w := range p.GetWindows() {
 		checkWindow(d, at("spec.rollout.windows", i), w)
 	}
 }
 
 func checkWindow(d *document, path string, w *provisionrv1.Window) {
-	d.notEmpty(join(path, "days"), len(w.GetDays()), "leave it out for every day")
 	if zone := w.GetTimezone(); zone != "" && !timezoneExists(zone) {
 		d.complain(join(path, "timezone"), timezoneHint, "there is no time zone %s", show(zone))
 	}

@@ -43,8 +43,8 @@ func decode(d *document, root *yaml.Node) {
 	}
 	dec.message(root, Message(d.object).ProtoReflect(), "", 0)
 	if s := d.object.GetPool().GetSpec(); s != nil {
-		_, given := d.places["spec.size"]
-		s.KeepSize = !given
+		s.KeepSize = !d.given("spec.size")
+		d.refuseEmpty(openLists(s))
 	}
 }
 

@@ -45,13 +45,6 @@ func (d *document) complain(path, hint, format string, args ...any) {
 	d.complainAt(d.find(path), path, hint, format, args...)
 }
 
-// notEmpty rejects an explicit empty list in a field that allows everything when empty, the opposite of what the user meant.
-func (d *document) notEmpty(path string, items int, hint string) {
-	if _, given := d.places[path]; given && items == 0 {
-		d.complain(path, hint, "is an empty list")
-	}
-}
-
 func (d *document) complainAt(at position, path, hint, format string, args ...any) {
 	d.failed[path] = true
 	if d.left.found++; d.left.found > maxFound {

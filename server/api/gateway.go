@@ -78,8 +78,12 @@ func serveREST(gateway http.Handler, local *loopback, w http.ResponseWriter, r *
 		return watchSSE(local, w, r)
 	case route == "GET /v1/events:watch" && accepts(r, eventStream):
 		return eventsSSE(local, w, r)
-	case route == "POST /v1/apply", route == "POST /v1/plan", route == "POST /v1/plan:machines":
-		r, err = readManifest(r)
+	case route == "POST /v1/apply":
+		err = readManifest(local, r, &provisionrv1.ApplyRequest{})
+	case route == "POST /v1/plan":
+		err = readManifest(local, r, &provisionrv1.PlanRequest{})
+	case route == "POST /v1/plan:machines":
+		err = readManifest(local, r, &provisionrv1.PlanMachinesRequest{})
 	case strings.HasSuffix(route, ":scale"):
 		err = requireSize(r)
 	}
@@ -105,21 +109,18 @@ func withConditions(r *http.Request) *http.Request {
 }
 
 // completeResponse adds what only REST responses have.
-func completeResponse(ctx context.Context, w http.ResponseWriter, resp proto.Message) error {
+func completeResponse(_ context.Context, w http.ResponseWriter, resp proto.Message) error {
 	w.Header().Set("Cache-Control", "no-store")
 	switch resp := resp.(type) {
 	case nil:
 		w.Header().Set("Content-Type", "application/json") // A stream begins, and may stay empty.
 	case namedRow:
 		w.Header().Set("ETag", etag.Of(resp.GetMetadata().GetVersion()))
-	case interface{ GetChanges() []*provisionrv1.Change }:
-		warnOfEmptySSHFrom(ctx, resp.GetChanges())
 	}
 	return nil
 }
 
-// requireSize refuses an empty scale request, which would remove all machines. In any other request a missing size means 0, because protobuf JSON
-// omits zeros.
+// requireSize refuses a scale request without a size, which would be read as 0 and remove all machines.
 func requireSize(r *http.Request) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -127,8 +128,10 @@ func requireSize(r *http.Request) error {
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	var request map[string]any
-	// The gateway reports invalid JSON.
-	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil || len(request) > 0 {
+	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+	}
+	if request["size"] != nil {
 		return nil
 	}
 	return errs.New(errs.Invalid, "cannot scale the pool: the request has no size").WithHint(`set size in the body, even if it is 0, for example {"size": 3}`)

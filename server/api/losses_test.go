@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -71,19 +70,5 @@ func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 	_, applied := client.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{moved}})
 	if p, a := errs.FromRPC(planned), errs.FromRPC(applied); !errs.Is(p, errs.Conflict) || p.Error() != a.Error() || errs.HintOf(p) != errs.HintOf(a) {
 		t.Errorf("plan says %v, apply %v", p, a)
-	}
-}
-
-// TestSizeNotGiven: a manifest without size leaves the machines, the 0 of a client that knows of no keepSize does not.
-func TestSizeNotGiven(t *testing.T) {
-	c := newCluster(t)
-	c.commit(pool("web", 2))
-	client := c.web(c.cert(pki.User, "admin"))
-	for body, size := range map[string]uint32{`"keepSize": true, `: 2, ``: 0} {
-		c.commit(pool("web", 2))
-		status, data := c.request(client, "POST", "/v1/apply", `{"objects": [{"pool": {"metadata": {"name": "web"}, "spec": {`+body+`"os": {"distribution": "debian", "release": "12"}}}}]}`)
-		if got := c.store.Read().Pool("web").GetSpec().GetSize(); status != 200 || got != size {
-			t.Errorf("%s: size %d, want %d: %d %s", body, got, size, status, data)
-		}
 	}
 }

@@ -2,16 +2,19 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
 	"mime"
 	"net/http"
-	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -19,79 +22,71 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// readManifest prepares a REST request to plan or apply for the gateway, which reads only a JSON body. It converts a manifest
-// in YAML, moves ?wait= into the body, and notes what decoding would lose.
-func readManifest(r *http.Request) (*http.Request, error) {
+// manifestRequest is a request to plan or apply.
+type manifestRequest interface {
+	proto.Message
+	GetObjects() []*provisionrv1.Object
+}
+
+// readManifest decodes a REST request to plan or apply into req, and hands that to the gateway as the new body. The gateway alone
+// reads neither YAML nor ?wait=, and cannot tell an absent field from an empty one.
+func readManifest(local *loopback, r *http.Request, req manifestRequest) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "cannot read the request: %w", err)
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
 	}
 	media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch start := bytes.TrimSpace(body); {
 	case strings.HasSuffix(media, "yaml"):
-		body, err = manifestAsJSON(r.Context(), body)
-	case len(start) > 0 && start[0] != '{':
+		err = decodeYAML(r.Context(), body, req)
+	case len(start) == 0:
+	case start[0] != '{':
 		err = errs.New(errs.Invalid, "cannot read the request: it is not a JSON object").WithHint("send a manifest with Content-Type: application/yaml")
 	default:
-		r = r.WithContext(context.WithValue(r.Context(), emptySSHFromKey{}, emptySSHFrom(body)))
+		err = decodeJSON(r.Context(), provisionrv1.NewPoolServiceClient(local), body, req)
 	}
-	if query := r.URL.Query(); err == nil && query.Has("wait") && r.URL.Path == "/v1/apply" {
-		body, err = withWait(body, query.Get("wait"))
+	if err != nil {
+		return err
 	}
+	if apply, ok := req.(*provisionrv1.ApplyRequest); ok && r.URL.Query().Has("wait") {
+		wait, err := time.ParseDuration(r.URL.Query().Get("wait"))
+		if err != nil {
+			return errs.New(errs.Invalid, "cannot use wait: it is not a duration").WithHint("write 90s or 10m, for example")
+		}
+		apply.Wait = durationpb.New(wait)
+	}
+	body, err = protojson.Marshal(req)
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	return r, err
+	return err
 }
 
-func manifestAsJSON(ctx context.Context, manifest []byte) ([]byte, error) {
-	objects, err := spec.ParseAll([]spec.Source{{Name: "body", Data: manifest}}, spec.Options{Done: ctx.Done()})
-	if err != nil {
-		return nil, err
+func decodeYAML(ctx context.Context, body []byte, req manifestRequest) error {
+	objects, err := spec.ParseAll([]spec.Source{{Name: "body", Data: body}}, spec.Options{Done: ctx.Done()})
+	m := req.ProtoReflect()
+	list := m.Mutable(m.Descriptor().Fields().ByName("objects")).List()
+	for _, o := range objects {
+		list.Append(protoreflect.ValueOfMessage(o.ProtoReflect()))
 	}
-	return protojson.Marshal(&provisionrv1.PlanRequest{Objects: objects})
+	return err
 }
 
-func withWait(body []byte, text string) ([]byte, error) {
-	wait, err := time.ParseDuration(text)
-	if err != nil {
-		return nil, errs.New(errs.Invalid, "cannot use wait: it is not a duration").WithHint("write 90s or 10m, for example")
+func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body []byte, req manifestRequest) error {
+	var written struct{ Objects []struct{ Pool any } }
+	if err := cmp.Or(protojson.Unmarshal(body, req), json.Unmarshal(body, &written)); err != nil {
+		return errs.New(errs.Invalid, "cannot read the request: %w", err)
 	}
-	req := &provisionrv1.ApplyRequest{}
-	if err := protojson.Unmarshal(body, req); err != nil {
-		return nil, errs.New(errs.Invalid, "cannot read the request: %w", err)
-	}
-	req.Wait = durationpb.New(wait)
-	return protojson.Marshal(req)
-}
-
-type emptySSHFromKey struct{}
-
-// emptySSHFrom returns the pools for which a JSON request spells out an empty sshFrom. Manifests refuse that, because it reads
-// as "nobody" and means "anybody". JSON cannot: protobuf encoders write [] for a list that their user never set.
-func emptySSHFrom(body []byte) (pools []string) {
-	var request struct {
-		Objects []struct {
-			Pool struct {
-				Metadata struct{ Name string }
-				Spec     struct{ Firewall map[string]any }
-			}
+	visible := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
+		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+		byName := map[string]*provisionrv1.Pool{}
+		for _, p := range list.GetPools() {
+			byName[p.GetMetadata().GetName()] = p
+		}
+		return byName, errs.FromRPC(err)
+	})
+	for i, o := range req.GetObjects() {
+		if err := spec.CompleteFromJSON(o, written.Objects[i].Pool, visible); err != nil {
+			return err
 		}
 	}
-	_ = json.Unmarshal(body, &request) // The gateway reports bad JSON.
-	for _, o := range request.Objects {
-		for _, spelling := range []string{"sshFrom", "ssh_from"} {
-			if from, given := o.Pool.Spec.Firewall[spelling].([]any); given && len(from) == 0 {
-				pools = append(pools, o.Pool.Metadata.Name)
-			}
-		}
-	}
-	return pools
-}
-
-func warnOfEmptySSHFrom(ctx context.Context, changes []*provisionrv1.Change) {
-	pools, _ := ctx.Value(emptySSHFromKey{}).([]string)
-	for _, c := range changes {
-		if c.Kind == "Pool" && slices.Contains(pools, c.Name) {
-			c.Warnings = append(c.Warnings, "spec.firewall.sshFrom is an empty list, which opens ssh to everybody; to allow nobody, list an unused address such as 192.0.2.1")
-		}
-	}
+	return nil
 }

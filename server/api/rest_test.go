@@ -195,18 +195,6 @@ func TestApplyThatWaitsInVainSaysWhy(t *testing.T) {
 	}
 }
 
-func TestEmptySSHFromIsNeverSilent(t *testing.T) {
-	c := newRESTCaller(t)
-	c.expect(400, "POST /v1/apply "+fmt.Sprintf(webYAML, "firewall: {sshFrom: []}"), asYAML)
-	for firewall, want := range map[string]bool{`{"sshFrom": []}`: true, `{"ssh_from": []}`: true, `{}`: false} {
-		body := c.expect(200, `POST /v1/apply {"objects": [{"pool": {"apiVersion": "provisionr/v1", "kind": "Pool", "metadata": {"name": "web"},
-			"spec": {"os": {"distribution": "debian", "release": "12"}, "firewall": `+firewall+`}}}]}`)
-		if strings.Contains(string(body), "opens ssh to everybody") != want {
-			t.Errorf("%s: %s", firewall, body)
-		}
-	}
-}
-
 func FuzzPrecondition(f *testing.F) {
 	f.Add(`"1.2.3", W/"4.5.6"`)
 	f.Add("")

@@ -1,0 +1,64 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const webJSON = `{"objects": [{"pool": {"metadata": {"name": "web"}, "spec": {%s "os": {"distribution": "debian", "release": "12"}}}}]}`
+
+func TestSizeNotGiven(t *testing.T) {
+	c := newRESTCaller(t)
+	for fields, want := range map[string]uint32{
+		``: 2, `"size": null,`: 2, `"keepSize": false,`: 2, `"keepSize": true,`: 2, `"size": 0, "keep_size": true,`: 2, `"size": 0,`: 0,
+	} {
+		c.commit(pool("web", 2))
+		c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, fields))
+		if got := c.store.Read().Pool("web").GetSpec().GetSize(); got != want {
+			t.Errorf("%s: got size %d, want %d", fields, got, want)
+		}
+	}
+}
+
+func TestScaleNeedsASize(t *testing.T) {
+	c := newRESTCaller(t)
+	c.commit(pool("web", 2))
+	for _, body := range []string{`{"requestId": "a"}`, `{"size": null}`, `{} {"size": 2}`, `null`} {
+		c.expect(400, "POST /v1/pools/web:scale "+body)
+	}
+	c.expect(200, `POST /v1/pools/web:scale {"size": 0}`)
+}
+
+func TestEmptyListsThatAllowEverythingAreRefused(t *testing.T) {
+	c := newRESTCaller(t)
+	c.commit(pool("web", 2))
+	for fields, path := range map[string]string{
+		`"firewall": {"sshFrom": []},`:                    "spec.firewall.sshFrom",
+		`"firewall": {"ssh_from": []},`:                   "spec.firewall.sshFrom",
+		`"keepSize": false, "firewall": {"sshFrom": []},`: "spec.firewall.sshFrom",
+		`"firewall": {"egress": []},`:                     "spec.firewall.egress",
+		`"rollout": {"windows": []},`:                     "spec.rollout.windows",
+		`"rollout": {"windows": [{"days": []}]},`:         "spec.rollout.windows[0].days",
+	} {
+		for _, route := range []string{"apply", "plan", "plan:machines"} {
+			got := c.failure(c.expect(400, "POST /v1/"+route+" "+fmt.Sprintf(webJSON, fields))).Detail
+			if want := path + ": is an empty list"; !strings.Contains(got, want) {
+				t.Errorf("%s %s: got %q, want %q", route, fields, got, want)
+			}
+		}
+	}
+}
+
+func TestPoolCanBeSentBackAsItWasRead(t *testing.T) {
+	c := newRESTCaller(t)
+	c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, `"size": 0, "rollout": {},`))
+	read := `{"objects": [{"pool": ` + string(c.expect(200, "GET /v1/pools/web")) + `}]}`
+	if got := string(c.expect(200, "POST /v1/apply "+read)); !strings.Contains(got, `"none"`) {
+		t.Errorf("got %s, want no change", got)
+	}
+	c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, `"firewall": {"egress": [{"name": "dns", "ports": ["53"], "to": ["any"]}]},`))
+	if got := c.failure(c.expect(400, "POST /v1/apply "+read)).Detail; !strings.Contains(got, "egress: is an empty list") {
+		t.Errorf("got %q, want a refusal to lift the egress rules", got)
+	}
+}
