@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -109,7 +110,12 @@ func (r *object) effects(ctx context.Context, config tftypes.Value) (effects []s
 	}
 	plan, err := r.api.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
 	for _, c := range plan.GetChanges() {
-		effects = slices.Concat(effects, c.Errors, c.Losses, c.Machines, c.Effects, c.Interrupts, c.Warnings)
+		for _, alike := range findings.Fold(slices.Concat(c.Errors, c.Losses, c.Machines, c.Effects, c.Interrupts, c.Warnings)) {
+			effects = append(effects, alike.Shown...)
+			if len(alike.Folded) > 0 {
+				effects = append(effects, alike.More())
+			}
+		}
 	}
 	return effects, err
 }

@@ -54,7 +54,7 @@ func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[st
 	if s == nil {
 		return nil
 	}
-	d := newDocument("", nil)
+	d := newDocument("", newAllowance(nil, Options{}))
 	d.object = o
 	d.noteGiven(written, o.GetPool().ProtoReflect().Descriptor(), "")
 	lists := openLists(s)

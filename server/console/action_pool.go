@@ -7,20 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // addPlan adds what the API predicts for a change.
 func (p *proposal) addPlan(c *provisionrv1.Change) {
-	machines := c.GetMachines()
-	if more := len(machines) - 10; more > 1 {
-		machines = slices.Concat(machines[:10], []string{fmt.Sprintf("and %d more machines", more)})
-	}
 	p.Losses, p.Diff = slices.Concat(c.GetErrors(), c.GetLosses()), c.GetFields()
-	p.Effects = slices.Concat(c.GetWarnings(), machines, c.GetOutlook())
+	p.Effects = slices.Concat(c.GetWarnings(), c.GetMachines(), c.GetEffects(), c.GetOutlook())
 	p.Interrupts, p.Provider = c.GetInterrupts(), c.GetProvider()
 }
 
@@ -41,7 +36,7 @@ func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 	if err != nil {
 		return form, err
 	}
-	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{resized(pool, uint32(size))}})
+	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, uint32(size))}})
 	if err != nil {
 		return form, err
 	}
@@ -57,16 +52,6 @@ func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 	form.Fields, form.Pinned = nil, map[string]any{"size": size, "from": pool.GetSpec().GetSize()}
 	form.Button, form.command = fmt.Sprint("Scale to ", size), command("scale", name, fmt.Sprint(size))
 	return form, nil
-}
-
-// resized returns the manifest whose plan predicts the effect of ScalePool.
-func resized(pool *provisionrv1.Pool, size uint32) *provisionrv1.Object {
-	pool = proto.CloneOf(pool)
-	pool.Metadata.Version, pool.Spec.Size, pool.Spec.KeepSize = nil, size, false
-	if pool.Spec.GetMinSize() > size {
-		pool.Spec.MinSize = &size
-	}
-	return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}}
 }
 
 func scalePool(ctx context.Context, r *request) (*page, error) {

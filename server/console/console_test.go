@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -94,6 +95,24 @@ func TestPagesWorkWithoutALeader(t *testing.T) {
 
 func TestShrinkingAnAutoscaledPoolShowsTheLoss(t *testing.T) {
 	expect(t, newFixture(t).send("GET", "/pools/web/scale?review&size=1"), http.StatusOK, "the pool loses 1 machine")
+}
+
+func TestConfirmationsShowAndCountEverything(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if plan, ok := resp.(*provisionrv1.PlanResponse); ok {
+			c := plan.Changes[0]
+			c.Fields[0].Diff = "@@ -1,1 +1,1 @@\n-a\n+\u202ea\n"
+			for i := 21; i <= 200; i++ {
+				c.Machines = append(c.Machines, fmt.Sprint("delete big-", i))
+			}
+		}
+		return nil
+	}
+	page := f.send("GET", "/pools/big/scale?review&size=1")
+	expect(t, page, http.StatusOK, "<summary>and 170 more like this, 180 in all</summary>")
+	expect(t, page, http.StatusOK, "<li>delete big-200</li>")
+	expect(t, page, http.StatusOK, `<span class="added">&#43;\u202ea`)
 }
 
 func TestWaitForChange(t *testing.T) {

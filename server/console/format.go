@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/linediff"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -28,6 +29,7 @@ func templateFuncs() template.FuncMap {
 
 		"count":   count,
 		"elapsed": elapsed,
+		"fold":    findings.Fold,
 		"hint":    errs.HintOf,
 		"join":    strings.Join,
 		"lines":   diffLines,
@@ -35,6 +37,7 @@ func templateFuncs() template.FuncMap {
 		"plain":   plainText,
 		"split":   strings.Split,
 		"tone":    tone,
+		"value":   linediff.Value,
 		"word":    word,
 	}
 }
@@ -114,8 +117,15 @@ type diffLine struct{ Class, Text string }
 
 func diffLines(diff string) []diffLine {
 	var lines []diffLine
-	for line := range strings.Lines(diff) {
-		lines = append(lines, diffLine{map[byte]string{'+': "added", '-': "removed"}[line[0]], line})
+	for _, line := range linediff.Lines(diff) {
+		class := ""
+		switch {
+		case strings.HasPrefix(line, "+"):
+			class = "added"
+		case strings.HasPrefix(line, "-"):
+			class = "removed"
+		}
+		lines = append(lines, diffLine{class, line + "\n"})
 	}
 	return lines
 }

@@ -76,7 +76,7 @@ func newToken(o *options) *cobra.Command {
 			return nil
 		}),
 	}
-	return group("token", "Manage API tokens", create, all, remove)
+	return group("token", "Manage API tokens", create, all, o.asking(remove, "revoke token %s? Everything that uses it loses access at once."))
 }
 
 func roleNamed(name string) (provisionrv1.Role, error) {
@@ -115,7 +115,8 @@ uses them.`,
 	issue.Flags().StringVar(&f.dir, "out", ".", "directory to write the files to")
 	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context with this name")
 	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "certificate lifetime")
-	return group("user", "Manage client certificates (create users with apply)", issue, newRevoke(o))
+	return group("user", "Manage client certificates (create users with apply)", issue,
+		o.asking(newRevoke(o), "revoke certificate %s? This cannot be undone."))
 }
 
 func newRevoke(o *options) *cobra.Command {

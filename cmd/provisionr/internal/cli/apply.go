@@ -32,6 +32,7 @@ func (f *waitFlags) bound(ctx context.Context) (context.Context, context.CancelF
 type applyFlags struct {
 	manifest    manifestFlags
 	wait        waitFlags
+	text        planText
 	yes, noWait bool
 	atOnce      bool
 }
@@ -66,6 +67,7 @@ In an emergency, --at-once changes all machines together, even if that causes an
 	}
 	f.manifest.register(cmd)
 	f.wait.register(cmd)
+	f.text.register(cmd)
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&f.atOnce, "at-once", false, "for emergencies: change all machines together, even if that causes an outage")
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for pools to become ready")
@@ -77,7 +79,7 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 	if err != nil {
 		return err
 	}
-	writeChanges(s.Out, plan.Changes)
+	f.text.changes(s.Out, plan.Changes)
 	if n := countRefused(plan.Changes); n > 0 {
 		return providerRefusal(n)
 	}
@@ -90,7 +92,7 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 	n, together := countChanging(plan.Changes), f.atOnce && len(pools) > 0
 	if n > 0 || together {
 		var question strings.Builder
-		writeLosses(&question, plan.Changes)
+		f.text.losses(&question, plan.Changes)
 		if together {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}

@@ -70,7 +70,8 @@ func newContext(o *options) *cobra.Command {
 		},
 	}
 	use.ValidArgsFunction, remove.ValidArgsFunction = completeContexts, completeContexts
-	return group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use, remove)
+	return group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use,
+		o.asking(remove, "remove context %s, with any credentials that it holds?"))
 }
 
 func loadContexts() (string, *contexts.File, error) {

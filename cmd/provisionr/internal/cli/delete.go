@@ -7,18 +7,31 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type deleteFlags struct {
 	yes, wait bool
 	timeout   waitFlags
+	text      planText
 }
 
 // deletion is a kind that can be deleted.
 type deletion struct {
 	kind, short, warning string
 	delete               func(ctx context.Context, c *client, name string) error
+}
+
+// manifestKind returns the kind as manifests spell it, or "" if they cannot declare it. Only those kinds have a plan.
+func (k deletion) manifestKind() string {
+	for _, kind := range spec.Kinds() {
+		if strings.EqualFold(kind, k.kind) {
+			return kind
+		}
+	}
+	return ""
 }
 
 func newDelete(o *options) *cobra.Command {
@@ -33,7 +46,7 @@ func newDelete(o *options) *cobra.Command {
 			_, err := c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name, RequestId: requestID()})
 			return err
 		}},
-		{"machine", "Delete a machine; its pool replaces it", "delete machine %s?", func(ctx context.Context, c *client, name string) error {
+		{"machine", "Delete a machine; its pool replaces it", "delete machine %s at once, and lose its data, except on kept disks?", func(ctx context.Context, c *client, name string) error {
 			_, err := c.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: name, RequestId: requestID()})
 			return err
 		}},
@@ -61,6 +74,9 @@ func newDelete(o *options) *cobra.Command {
 			sub.ValidArgsFunction = o.completeNames(r)
 		}
 		sub.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+		if k.manifestKind() != "" {
+			f.text.register(sub)
+		}
 		if k.kind == "pool" {
 			sub.Flags().BoolVar(&f.wait, "wait", false, "wait until the last machine is gone")
 			f.timeout.register(sub)
@@ -71,6 +87,11 @@ func newDelete(o *options) *cobra.Command {
 }
 
 func runDelete(ctx context.Context, c *client, s Streams, k deletion, f deleteFlags, names []string) error {
+	if kind := k.manifestKind(); kind != "" && !f.yes {
+		if err := showDeletions(ctx, c, s, f.text, kind, names); err != nil {
+			return err
+		}
+	}
 	if err := Confirm(ctx, s, f.yes, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
 		return err
 	}
@@ -88,4 +109,20 @@ func runDelete(ctx context.Context, c *client, s Streams, k deletion, f deleteFl
 	}
 	fmt.Fprintf(s.Out, "deleted %s\n", strings.Join(names, ", "))
 	return nil
+}
+
+// showDeletions prints what goes with objects. It fails if the first one cannot be deleted; a later one may be free by its turn.
+func showDeletions(ctx context.Context, c *client, s Streams, text planText, kind string, names []string) error {
+	req := &provisionrv1.PlanRequest{}
+	for _, name := range names {
+		req.Deletions = append(req.Deletions, &provisionrv1.Deletion{Kind: kind, Name: name})
+	}
+	changes, err := showLosses(ctx, c, s, text, req)
+	for i, change := range changes {
+		if i == 0 && len(change.Errors) > 0 {
+			return errs.New(errs.Conflict, "%s", clean(strings.Join(change.Errors, "; ")))
+		}
+		text.list(s.Err, yellow, "  unless an earlier deletion frees it: ", change.Errors)
+	}
+	return err
 }

@@ -111,7 +111,7 @@ func TestTableAlignsByCharacters(t *testing.T) {
 
 func TestSignsAndFields(t *testing.T) {
 	var out bytes.Buffer
-	writeChanges(&out, []*provisionrv1.Change{
+	planText{}.changes(&out, []*provisionrv1.Change{
 		{Action: "update", Kind: "Pool", Name: "web", Warnings: []string{"machines are replaced"}, Machines: []string{"replace web-1"},
 			Fields: []*provisionrv1.FieldChange{{Path: "spec.size", Before: "1", After: "2"}, {Path: "spec.zone", Before: "a"}, {Path: "spec.network", After: "n"}}},
 		{Action: "none", Kind: "Zone", Name: "default"},

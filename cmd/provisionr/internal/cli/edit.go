@@ -42,6 +42,7 @@ your text is kept in a file whose name is printed.`,
 		}),
 	}
 	f.wait.register(cmd)
+	f.text.register(cmd)
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for a pool to become ready")
 	return cmd

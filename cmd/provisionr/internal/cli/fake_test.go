@@ -160,7 +160,20 @@ func (f *fake) changes(objects []*provisionrv1.Object) []*provisionrv1.Change {
 func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return &provisionrv1.PlanResponse{Changes: f.changes(r.Objects), Version: f.version()}, nil
+	changes := f.changes(r.Objects)
+	for _, d := range r.Deletions {
+		c := &provisionrv1.Change{Action: "delete", Kind: d.Kind, Name: d.Name}
+		switch d.Kind {
+		case "Pool":
+			c.Losses, c.Warnings = []string{"its machines go"}, []string{"pool shop refers to it"}
+		case "Zone":
+			c.Errors = []string{"zone " + d.Name + " is in use"}
+		default: // An older server sees an empty request.
+			return nil, errs.New(errs.Invalid, "objects: must have at least 1 item")
+		}
+		changes = append(changes, c)
+	}
+	return &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}, nil
 }
 
 func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {

@@ -125,7 +125,7 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 					return err
 				}
 				var question strings.Builder
-				writeLosses(&question, []*provisionrv1.Change{{Kind: "machine", Name: args[0], Losses: plan.GetLosses()}})
+				planText{full: true}.losses(&question, []*provisionrv1.Change{{Kind: "machine", Name: args[0], Losses: plan.GetLosses()}})
 				fmt.Fprintf(&question, "%s: remove it?", clean(plan.GetMessage()))
 				if err := Confirm(ctx, o.streams, yes, question.String()); err != nil {
 					return err

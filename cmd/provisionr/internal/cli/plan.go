@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +16,7 @@ import (
 type planFlags struct {
 	manifest manifestFlags
 	output   output
+	text     planText
 	// machines asks the machines; timeout is how long each may take.
 	machines bool
 	timeout  time.Duration
@@ -61,6 +60,7 @@ unreachable machine counts as a change.`,
 		})(cmd, args)
 	}
 	f.manifest.register(cmd)
+	f.text.register(cmd)
 	cmd.Flags().BoolVar(&f.machines, "machines", false, "show what would change on each machine")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long to wait for each machine")
 	f.output.register(cmd, "text", "json", "yaml")
@@ -72,7 +72,7 @@ func runPlan(ctx context.Context, c *client, s Streams, f planFlags, objects []*
 	if err != nil {
 		return err
 	}
-	if err := f.output.message(s.Out, response, func() { writeChanges(s.Out, response.Changes) }); err != nil {
+	if err := f.output.message(s.Out, response, func() { f.text.changes(s.Out, response.Changes) }); err != nil {
 		return err
 	}
 	if n := countRefused(response.Changes); n > 0 {
@@ -126,89 +126,4 @@ func countChanging(changes []*provisionrv1.Change) int {
 		}
 	}
 	return n
-}
-
-// maxFields bounds the fields shown of one change: a new pool with a thousand packages is not read line by line.
-const maxFields = 60
-
-// writeLosses prints what the changes remove or expose.
-func writeLosses(w io.Writer, changes []*provisionrv1.Change) {
-	on := colours(w)
-	for _, c := range changes {
-		for _, loss := range c.Losses {
-			fmt.Fprintln(w, red.paint(fmt.Sprintf("! %s %s: %s", strings.ToLower(c.Kind), c.Name, clean(loss)), on))
-		}
-	}
-}
-
-func writeChanges(w io.Writer, changes []*provisionrv1.Change) {
-	on := colours(w)
-	writeLosses(w, changes)
-	counts := map[string]int{}
-	for _, c := range changes {
-		sign, style := signOf(c.Action)
-		counts[c.Action]++
-		if c.Action == "none" && len(c.Machines) == 0 {
-			continue
-		}
-		fmt.Fprintln(w, style.paint(fmt.Sprintf("%s %s %s: %s", sign, strings.ToLower(c.Kind), c.Name, c.Action), on))
-		for i, f := range c.Fields {
-			if i == maxFields {
-				fmt.Fprintf(w, "    and %s\n", counted(len(c.Fields)-i, "more field"))
-				break
-			}
-			writeField(w, f, c.Action)
-		}
-		for _, m := range c.Machines {
-			fmt.Fprintf(w, "  machine: %s\n", clean(m))
-		}
-		for _, line := range c.Effects {
-			fmt.Fprintf(w, "  effect: %s\n", clean(line))
-		}
-		for _, line := range c.Interrupts {
-			fmt.Fprintln(w, yellow.paint("  interrupts: "+clean(line), on))
-		}
-		for _, line := range c.Outlook {
-			fmt.Fprintf(w, "  outlook: %s\n", clean(line))
-		}
-		for _, line := range c.Provider {
-			fmt.Fprintf(w, "  provider: %s\n", clean(line))
-		}
-		for _, warning := range c.Warnings {
-			fmt.Fprintln(w, yellow.paint("  warning: "+clean(warning), on))
-		}
-		for _, text := range c.Errors {
-			fmt.Fprintln(w, red.paint("  error: "+clean(text), on))
-		}
-	}
-	if countChanging(changes) == 0 {
-		fmt.Fprintf(w, "nothing to change: %s as in the manifest\n", counted(len(changes), "object"))
-		return
-	}
-	fmt.Fprintf(w, "plan: %d to create, %d to change, %d as they are\n", counts["create"], len(changes)-counts["create"]-counts["none"], counts["none"])
-}
-
-func signOf(action string) (string, style) {
-	switch action {
-	case "create":
-		return "+", green
-	case "delete":
-		return "-", red
-	case "none":
-		return " ", plain
-	}
-	return "~", yellow
-}
-
-func writeField(w io.Writer, f *provisionrv1.FieldChange, action string) {
-	const most = 100
-	before, after := short(clean(f.Before), most), short(clean(f.After), most)
-	switch {
-	case action == "create" || f.Before == "":
-		fmt.Fprintf(w, "    %s: %s\n", f.Path, after)
-	case f.After == "":
-		fmt.Fprintf(w, "    %s: %s -> (none)\n", f.Path, before)
-	default:
-		fmt.Fprintf(w, "    %s: %s -> %s\n", f.Path, before, after)
-	}
 }

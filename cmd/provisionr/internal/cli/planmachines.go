@@ -21,7 +21,7 @@ func runPlanMachines(ctx context.Context, c *client, s Streams, f planFlags, obj
 	if err != nil {
 		return err
 	}
-	if err := f.output.message(s.Out, response, func() { writeMachinePlans(s.Out, response.Machines) }); err != nil {
+	if err := f.output.message(s.Out, response, func() { f.text.machines(s.Out, response.Machines) }); err != nil {
 		return err
 	}
 	changing, silent, unchecked := countPlans(response.Machines)
@@ -53,7 +53,7 @@ func countPlans(machines []*provisionrv1.MachinePlan) (changing, silent, uncheck
 	return changing, silent, unchecked
 }
 
-func writeMachinePlans(w io.Writer, machines []*provisionrv1.MachinePlan) {
+func (p planText) machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	on := colours(w)
 	for _, m := range machines {
 		switch {
@@ -70,7 +70,7 @@ func writeMachinePlans(w io.Writer, machines []*provisionrv1.MachinePlan) {
 			if r.Interrupts != "" {
 				fmt.Fprintln(w, yellow.paint("      interrupts: "+clean(r.Interrupts), on))
 			}
-			writeDiff(w, r.Diff, on)
+			p.diff(w, r.Diff, updateExtent)
 			if r.Error != "" {
 				fmt.Fprintln(w, red.paint("      error: "+clean(r.Error), on))
 			}
@@ -78,21 +78,4 @@ func writeMachinePlans(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	}
 	changing, silent, _ := countPlans(machines)
 	fmt.Fprintf(w, "machines: %d would change, %d as they are, %d not compared\n", changing, len(machines)-changing-silent, silent)
-}
-
-// writeDiff prints a diff with control characters removed, because file contents from machines are untrusted.
-func writeDiff(w io.Writer, diff string, on bool) {
-	if diff == "" {
-		return
-	}
-	for line := range strings.SplitSeq(strings.TrimRight(diff, "\n"), "\n") {
-		paint := plain
-		switch {
-		case strings.HasPrefix(line, "-"):
-			paint = red
-		case strings.HasPrefix(line, "+"):
-			paint = green
-		}
-		fmt.Fprintln(w, paint.paint("      "+clean(line), on))
-	}
 }

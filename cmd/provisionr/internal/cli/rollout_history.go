@@ -63,6 +63,7 @@ func newRolloutUndo(o *options) *cobra.Command {
 		yes    bool
 		noWait bool
 		bound  waitFlags
+		text   planText
 	)
 	cmd := &cobra.Command{
 		Use:   "undo POOL",
@@ -82,11 +83,14 @@ too, or the next apply brings the change back.`,
 				return err
 			}
 			changes := []*provisionrv1.Change{plan.GetChange()}
-			writeChanges(o.streams.Out, changes)
+			text.changes(o.streams.Out, changes)
 			if countRefused(changes) > 0 {
 				return providerRefusal(1)
 			}
-			if err := Confirm(ctx, o.streams, yes, fmt.Sprintf("roll pool %s back to generation %d?", args[0], plan.GetTo())); err != nil {
+			var question strings.Builder
+			text.losses(&question, changes)
+			fmt.Fprintf(&question, "roll pool %s back to generation %d?", args[0], plan.GetTo())
+			if err := Confirm(ctx, o.streams, yes, question.String()); err != nil {
 				return err
 			}
 			r, err := c.Rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: requestID()})
@@ -104,12 +108,14 @@ too, or the next apply brings the change back.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
 	bound.register(cmd)
+	text.register(cmd)
 	return cmd
 }
 
 func newDiff(o *options) *cobra.Command {
 	var f output
 	var manifest manifestFlags
+	var text planText
 	cmd := &cobra.Command{
 		Use:   "diff POOL [FROM [TO]] | diff -f FILE",
 		Short: "Compare two generations of a pool, or a manifest with the cluster",
@@ -133,14 +139,14 @@ they differ.`,
 				return err
 			}
 			return o.run(func(ctx context.Context, c *client, _ []string) error {
-				return runPlan(ctx, c, o.streams, planFlags{output: f}, objects)
+				return runPlan(ctx, c, o.streams, planFlags{output: f, text: text}, objects)
 			})(cmd, args)
 		}
 		var between [2]uint64
-		for i, text := range args[1:] {
-			n, err := strconv.ParseUint(text, 10, 64)
+		for i, arg := range args[1:] {
+			n, err := strconv.ParseUint(arg, 10, 64)
 			if err != nil || n == 0 {
-				return errs.New(errs.Invalid, "cannot compare generation %q: it is not a positive number", text).
+				return errs.New(errs.Invalid, "cannot compare generation %q: it is not a positive number", arg).
 					WithHint("`provisionr rollout history %s` lists the generations", args[0])
 			}
 			between[i] = n
@@ -150,21 +156,20 @@ they differ.`,
 			if err != nil {
 				return err
 			}
-			return f.message(o.streams.Out, r, func() { writeDiffOf(o.streams.Out, args[0], r) })
+			return f.message(o.streams.Out, r, func() { text.generations(o.streams.Out, args[0], r) })
 		})(cmd, args)
 	}
 	manifest.register(cmd)
+	text.register(cmd)
 	f.register(cmd, "text", "json", "yaml")
 	return cmd
 }
 
-func writeDiffOf(w io.Writer, pool string, r *provisionrv1.DiffRevisionsResponse) {
+func (p planText) generations(w io.Writer, pool string, r *provisionrv1.DiffRevisionsResponse) {
 	if len(r.GetFields()) == 0 {
 		fmt.Fprintf(w, "pool %s: generations %d and %d have the same spec\n", pool, r.GetFrom(), r.GetTo())
 		return
 	}
 	fmt.Fprintln(w, yellow.paint(fmt.Sprintf("~ pool %s: from generation %d to %d", pool, r.GetFrom(), r.GetTo()), colours(w)))
-	for _, f := range r.GetFields() {
-		writeField(w, f, "update")
-	}
+	p.fields(w, r.GetFields(), updateExtent)
 }

@@ -10,12 +10,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
 )
 
 func newScale(o *options) *cobra.Command {
 	var (
-		wait  bool
-		bound waitFlags
+		wait, yes bool
+		bound     waitFlags
+		text      planText
 	)
 	cmd := &cobra.Command{
 		Use:   "scale POOL SIZE",
@@ -23,7 +25,8 @@ func newScale(o *options) *cobra.Command {
 		Long: `Resize a pool.
 
 When a pool shrinks, machines that are out of service are removed first, then those with the highest
-numbers. To choose the machine, use "provisionr machine remove".
+numbers. To choose the machine, use "provisionr machine remove". At a terminal, the command shows
+what would be lost and asks for confirmation.
 
 In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
 spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
@@ -35,6 +38,11 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			return errs.New(errs.Invalid, "cannot scale pool %s: %q is not a number of machines", args[0], args[1])
 		}
 		return o.run(func(ctx context.Context, c *client, args []string) error {
+			if !yes && isTerminal(o.streams.In) {
+				if err := confirmShrinking(ctx, c, o.streams, text, args[0], uint32(n)); err != nil {
+					return err
+				}
+			}
 			if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: requestID()}); err != nil {
 				return err
 			}
@@ -47,6 +55,30 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 	}
 	cmd.ValidArgsFunction = o.completeNames(resourceOf("pools"))
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the pool is ready")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	bound.register(cmd)
+	text.register(cmd)
 	return cmd
+}
+
+// confirmShrinking asks if the new size is below the pool's.
+func confirmShrinking(ctx context.Context, c *client, s Streams, text planText, name string, size uint32) error {
+	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
+	pool, err := c.Pools.GetPool(ctx, get)
+	from := pool.GetSpec().GetSize()
+	if err != nil || size >= from {
+		return err
+	}
+	if _, err := showLosses(ctx, c, s, text, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}}); err != nil {
+		return err
+	}
+	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, counted(int(from-size), "machine"))
+	if err := Confirm(ctx, s, false, question); err != nil {
+		return err
+	}
+	pool, err = c.Pools.GetPool(ctx, get)
+	if now := pool.GetSpec().GetSize(); now > from {
+		return errs.New(errs.Conflict, "cannot scale pool %s: it has grown to %d meanwhile", name, now).WithHint("run the command again to see what would be lost now")
+	}
+	return err
 }

@@ -68,7 +68,7 @@ with {{ secret "NAME" }}.`,
 			return nil
 		}),
 	}
-	return group("secret", "Manage secrets", set, all, remove)
+	return group("secret", "Manage secrets", set, all, o.asking(remove, "delete secret %s? Its value cannot be recovered."))
 }
 
 // secretRolloutLine says how a pool gets a secret's new value.

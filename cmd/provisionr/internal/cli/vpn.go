@@ -88,7 +88,8 @@ previous configuration.`,
 		}),
 	}
 	return group("vpn", "Manage VPN devices (create VPNs with apply)",
-		o.newListCommand("list", "List VPNs", "vpns"), o.newListCommand("peers", "List the devices in VPNs", "vpn-peers"), add, config, remove)
+		o.newListCommand("list", "List VPNs", "vpns"), o.newListCommand("peers", "List the devices in VPNs", "vpn-peers"), add, config,
+		o.asking(remove, "remove device %s? It loses its access to the VPN, and its address."))
 }
 
 func addPeer(ctx context.Context, c *client, s Streams, f peerFlags, name string) error {

@@ -150,18 +150,19 @@ func newWorkflowTriggers(o *options) *cobra.Command {
 
 func newWorkflowInstall(o *options) *cobra.Command {
 	var show, yes bool
+	var text planText
 	cmd := &cobra.Command{
 		Use: "install NAME...", Short: "Install built-in workflows", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var sources []spec.Source
 			for _, name := range args {
-				text, err := workflows.Read(name)
+				data, err := workflows.Read(name)
 				if err != nil {
 					return errs.New(errs.NotFound, "cannot find built-in workflow %q", name).WithHint("`provisionr workflow list` names them")
 				}
-				sources = append(sources, spec.Source{Name: name + ".yaml", Data: text})
+				sources = append(sources, spec.Source{Name: name + ".yaml", Data: data})
 				if show {
-					fmt.Fprintf(o.streams.Out, "---\n%s", text)
+					fmt.Fprintf(o.streams.Out, "---\n%s", data)
 				}
 			}
 			if show {
@@ -177,7 +178,7 @@ func newWorkflowInstall(o *options) *cobra.Command {
 					return err
 				}
 				if updates := slices.DeleteFunc(plan.Changes, func(c *provisionrv1.Change) bool { return c.Action != "update" }); len(updates) > 0 {
-					writeChanges(o.streams.Out, updates)
+					text.changes(o.streams.Out, updates)
 					if err := Confirm(ctx, o.streams, yes, "replace "+counted(len(updates), "installed workflow")+"?"); err != nil {
 						return err
 					}
@@ -192,15 +193,25 @@ func newWorkflowInstall(o *options) *cobra.Command {
 			})(cmd, args)
 		},
 	}
+	text.register(cmd)
 	cmd.Flags().BoolVar(&show, "show", false, "print the manifest instead, to change it and apply it yourself")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "replace a different workflow of the same name without asking")
 	return cmd
 }
 
 func newWorkflowDelete(o *options) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
+			if !yes && isTerminal(o.streams.In) {
+				if err := showDeletions(ctx, c, o.streams, planText{full: true}, "Workflow", args); err != nil {
+					return err
+				}
+				if err := Confirm(ctx, o.streams, false, fmt.Sprintf("delete workflow %s, with its triggers?", args[0])); err != nil {
+					return err
+				}
+			}
 			if _, err := c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: requestID()}); err != nil {
 				return err
 			}
@@ -208,6 +219,8 @@ func newWorkflowDelete(o *options) *cobra.Command {
 			return nil
 		}),
 	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
 }
 
 func newWorkflowRun(o *options) *cobra.Command {
