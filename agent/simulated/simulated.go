@@ -147,9 +147,12 @@ func unsupported(what string) error {
 func (none) Run(context.Context, host.Command) (host.Result, error) {
 	return host.Result{}, unsupported("run a command")
 }
+
+// Unit answers, because the real file resource asks which services run before it removes a file.
 func (none) Unit(context.Context, string) (host.Unit, error) {
-	return host.Unit{}, unsupported("ask for a unit")
+	return host.Unit{Load: "not-found", Active: "inactive"}, nil
 }
+
 func (none) Inspect(context.Context, string) (host.Detail, error) {
 	return host.Detail{}, unsupported("ask for a unit")
 }

@@ -114,7 +114,7 @@ func (n *neighbours) usesOf(pool string, roles []string) []use {
 	return all
 }
 
-// describe adds the losses and effects of a change that creates or updates an object. turnover says that machines come or go.
+// describe adds the losses and effects of any change but the deletion of a pool. turnover says that machines come or go.
 func (n *neighbours) describe(c *provisionrv1.Change, turnover bool) {
 	switch c.Kind {
 	case "Pool":

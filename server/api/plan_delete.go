@@ -32,13 +32,16 @@ func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Sna
 		}
 		c := &provisionrv1.Change{Action: actionDelete, Kind: d.Kind, Name: d.Name}
 		resp.Changes = append(resp.Changes, c)
-		if _, err := s.Future(auth.CallerOf(ctx), deleteObject(tableOf[d.Kind], d.Name)); err != nil {
+		after, err := s.Future(auth.CallerOf(ctx), deleteObject(tableOf[d.Kind], d.Name))
+		if err != nil {
 			c.Errors = []string{withHint(err)}
 			continue
 		}
 		deletionLosses(snapshot, o, c)
 		if pool := o.GetPool(); pool != nil {
-			newNeighbours(ctx, snapshot, snapshot).losePool(pool, c)
+			newNeighbours(ctx, snapshot, after).losePool(pool, c)
+		} else {
+			newNeighbours(ctx, snapshot, after).describe(c, false)
 		}
 	}
 	return resp, nil

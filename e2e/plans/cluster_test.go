@@ -1,0 +1,175 @@
+package plans
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/hex"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent"
+	"github.com/provisionr/provisionr/agent/converge"
+	agentdesired "github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/simulated"
+	"github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// patience bounds the wait for one manifest to take effect on a busy host.
+const patience = 3 * time.Minute
+
+// cluster is one server and a cloud, in this process.
+type cluster struct {
+	t     *testing.T
+	api   *client.Client
+	store *state.Store
+	cloud *sim.Cloud
+	// agents holds a running for each machine's id.
+	agents sync.Map
+}
+
+// running is what an agent was last told, and the directory of its machine.
+type running struct {
+	state *agentdesired.State
+	root  string
+}
+
+func newCluster(t *testing.T) *cluster {
+	c, dir := &cluster{t: t}, t.TempDir()
+	c.cloud = &sim.Cloud{Capabilities: sim.Capabilities(nil), Boot: func(ctx context.Context, m sim.Machine) error {
+		return simulated.Run(ctx, simulated.Machine{UserData: m.UserData, Dir: dir, Version: "test", Supervise: c.supervise})
+	}}
+	c.cloud.Capabilities.SettleWindow = time.Millisecond
+	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
+		c.ok(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+	}
+	// The process id keeps two runs on one host apart.
+	address := netip.AddrFrom4([4]byte{127, 94, byte(os.Getpid() >> 8), byte(os.Getpid()) | 1})
+	var admin server.Credentials
+	ready, ended := make(chan struct{}), make(chan error, 1)
+	go func() {
+		ended <- server.Run(t.Context(), server.Config{
+			Name: "s1", DataDir: filepath.Join(dir, "data"), CacheDir: dir, AgentDir: dir, Version: "test", Logger: slog.New(slog.DiscardHandler),
+			Listen: []netip.Addr{address}, Advertise: address.String(), Bootstrap: true,
+			Admin: func(given server.Credentials) error { admin = given; return nil }, Ready: func() { close(ready) },
+			Simulation: server.Simulation{
+				Zones: func(*zone.Set) {}, Raft: func(raft *consensus.Config) { c.store = raft.Store },
+				Cloud: func(id string) provider.Provider { return c.cloud.Provider(id) },
+			},
+		})
+	}()
+	select {
+	case <-ready:
+	case err := <-ended:
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		c.cloud.Close()
+		c.ok(<-ended)
+	})
+	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
+	c.ok(err)
+	c.api, err = client.New(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
+	c.ok(err)
+	t.Cleanup(func() { c.api.Close() })
+	return c
+}
+
+func (c *cluster) ok(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// supervise runs an agent and notes each state that it converges to. A plan's preview has the resources made too, but never applies them.
+func (c *cluster) supervise(ctx context.Context, config agent.Config) error {
+	resources := config.Parts.Resources
+	config.Parts.Resources = func(s *agentdesired.State, h *host.Host) []converge.Resource {
+		return append(resources(s, h), witness{c, running{s, h.Root}})
+	}
+	return simulated.RunAgent(ctx, config)
+}
+
+// witness is a resource that differs until its state is noted.
+type witness struct {
+	*cluster
+	running
+}
+
+func (witness) Name() string { return "witness/state" }
+
+func (w witness) Check(context.Context) (diff converge.Diff, _ error) {
+	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(running).state.Hash, w.state.Hash) {
+		diff.Text = "another state"
+	}
+	return diff, nil
+}
+
+func (w witness) Apply(context.Context) error {
+	w.agents.Store(w.state.Machine.GetMachineId(), w.running)
+	return nil
+}
+
+// settle waits until nothing is left to do.
+func (c *cluster) settle() {
+	c.t.Helper()
+	deadline, ticks := time.After(patience), time.Tick(20*time.Millisecond)
+	for err := c.busy(); err != nil; err = c.busy() {
+		select {
+		case <-deadline:
+			c.t.Fatalf("the cluster does not settle: %v", err)
+		case <-ticks:
+		}
+	}
+}
+
+// busy says what is still under way.
+func (c *cluster) busy() error {
+	s, size, compiler := c.store.Read(), 0, new(desired.Compiler)
+	for p := range s.Pools() {
+		name := p.GetMetadata().GetName()
+		if status := poolview.Of(s, p).Status(); status.GetState() != "ready" || status.GetUpToDate() != p.GetSpec().GetSize() {
+			return fmt.Errorf("pool %s: %v", name, status)
+		}
+		size += int(p.GetSpec().GetSize())
+		rules, _ := c.cloud.Rules(s.Cluster().GetId(), name)
+		wanted := reconcile.FirewallOf(s, p, s.NetworkOf(p)).Rules
+		if len(rules) != len(wanted) || slices.ContainsFunc(rules, func(r provider.FirewallRule) bool { return !slices.Contains(wanted, r) }) {
+			return fmt.Errorf("pool %s has the cloud rules %v, not %v", name, rules, wanted)
+		}
+	}
+	instances, machines := c.cloud.Instances(), 0
+	for m := range s.Machines() {
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+			continue
+		}
+		machines++
+		id := m.GetMetadata().GetName()
+		noted, ok := c.agents.Load(id)
+		if hash := compiler.Hash(s, id); !ok || hex.EncodeToString(noted.(running).state.Hash) != hash || m.GetStatus().GetAgent().GetDesiredHash() != hash {
+			return fmt.Errorf("%s has not converged: %v", m.GetSpec().GetSlot(), m.GetStatus())
+		}
+	}
+	if len(instances) != size || machines != size {
+		return fmt.Errorf("%d instances and %d machines instead of %d", len(instances), machines, size)
+	}
+	return nil
+}

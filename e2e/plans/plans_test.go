@@ -1,0 +1,335 @@
+package plans
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/client"
+	"github.com/provisionr/provisionr/internal/firewall"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+var (
+	seed  = flag.Uint64("seed", 1, "seed of the manifests")
+	pairs = flag.Int("pairs", 0, "pairs of manifests (default 300, or 25 with -short)")
+)
+
+func TestWhatIsApprovedHappens(t *testing.T) {
+	if *pairs == 0 {
+		*pairs = map[bool]int{false: 300, true: 25}[testing.Short()]
+	}
+	c, random := newCluster(t), rand.New(rand.NewPCG(*seed, 0))
+	was := first(random)
+	_, err := c.change(nil, was)
+	c.ok(err)
+	before, seen := c.observe(), map[string]int{}
+	for done := 0; done < *pairs; {
+		is := was.next(random)
+		changes, err := c.change(was, is)
+		if err != nil {
+			t.Log("refused:", err)
+			if seen["refused manifests"]++; seen["refused manifests"] > 10+done {
+				t.Fatalf("too many manifests are refused: %v", err)
+			}
+			continue
+		}
+		after := c.observe()
+		r := review{changes: changes, before: before, after: after, seen: seen}
+		if r.all(); len(r.faults) > 0 {
+			t.Fatalf("pair %d of seed %d:\n%s\n\nthe plan: %v\n\nthe manifest (-before +after):\n%s",
+				done+1, *seed, strings.Join(r.faults, "\n"), changes, gocmp.Diff(was.String(), is.String()))
+		}
+		was, before = is, after
+		done++
+	}
+	t.Logf("%d pairs: %v", *pairs, seen)
+	for _, kind := range []string{"differences", "differences through other objects", "lines", "deletions", "openings"} {
+		if seen[kind] == 0 {
+			t.Errorf("there were no %s to check", kind)
+		}
+	}
+}
+
+// change plans and applies a manifest, or plans and deletes the object that it has lost. The error is the plan's refusal.
+func (c *cluster) change(was, is manifest) ([]*provisionrv1.Change, error) {
+	ctx := c.t.Context()
+	objects, err := client.ParseManifest("generated.yaml", []byte(is.String()))
+	c.ok(err)
+	request := &provisionrv1.PlanRequest{Objects: objects}
+	commit := func() error {
+		_, err := c.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects})
+		return err
+	}
+	for o := range was {
+		if is[o] != nil {
+			continue
+		}
+		request = &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: o.kind, Name: o.name}}}
+		commit = func() (err error) {
+			if o.kind == "Pool" {
+				_, err = c.api.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: o.name})
+			} else {
+				_, err = c.api.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: strings.ToLower(o.kind) + "s", Name: o.name})
+			}
+			return err
+		}
+	}
+	plan, refusal := c.api.Manifests.Plan(ctx, request)
+	for _, change := range plan.GetChanges() {
+		if len(change.Errors) > 0 {
+			refusal = fmt.Errorf("%q", change.Errors)
+		}
+	}
+	if err := commit(); (err == nil) != (refusal == nil) {
+		c.t.Fatalf("the plan says %v, but the change %v", refusal, err)
+	}
+	c.settle()
+	return plan.GetChanges(), refusal
+}
+
+// review holds two observations against the plan between them.
+type review struct {
+	changes       []*provisionrv1.Change
+	before, after world
+	// seen counts what there was to check.
+	seen   map[string]int
+	faults []string
+}
+
+func (r *review) expect(kind string, planned bool, format string, args ...any) {
+	if r.seen[kind]++; !planned {
+		r.faults = append(r.faults, fmt.Sprintf(format, args...))
+	}
+}
+
+func (r *review) all() {
+	r.machines()
+	r.names()
+	for slot, was := range r.before.machines {
+		if is := r.after.machines[slot]; is != nil {
+			r.openings(was, is)
+			if is.id == was.id {
+				r.files(was, is)
+				r.items(was, is)
+			}
+		}
+	}
+}
+
+// of returns a pool's own change, or nil.
+func (r *review) of(pool string) *provisionrv1.Change {
+	for _, c := range r.changes {
+		if c.Kind == "Pool" && c.Name == pool {
+			return c
+		}
+	}
+	return nil
+}
+
+// about returns the lines that concern a pool: those of its own change, and those of others that name it or all machines.
+func (r *review) about(pool string, lines func(*provisionrv1.Change) []string) (all []string) {
+	for _, c := range r.changes {
+		for _, line := range lines(c) {
+			line, named := strings.CutPrefix(line, "pool "+pool+": ")
+			if own := c == r.of(pool) && !strings.HasPrefix(line, "pool "); own || named || strings.HasPrefix(line, "all machines") {
+				all = append(all, line)
+			}
+		}
+	}
+	return all
+}
+
+func mention(lines []string, words ...string) bool {
+	return slices.ContainsFunc(lines, func(line string) bool {
+		return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
+	})
+}
+
+func (r *review) lost(pool string, words ...string) bool {
+	return mention(r.about(pool, (*provisionrv1.Change).GetLosses), words...)
+}
+
+// elsewhere reports whether the plan names an effect on a pool whose own spec need not have changed.
+func (r *review) elsewhere(pool string, words ...string) bool {
+	found := mention(r.about(pool, (*provisionrv1.Change).GetEffects), words...) || r.of(pool) == nil && r.lost(pool, words...)
+	if found {
+		r.seen["differences through other objects"]++
+	}
+	return found
+}
+
+// field returns the changes of a machine's own spec below a path, provided that the plan says that the machine gets them.
+func (r *review) field(m *machine, path string) []*provisionrv1.FieldChange {
+	c := r.of(m.pool)
+	if !slices.Contains(c.GetMachines(), "converge "+m.slot) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.Fields), func(f *provisionrv1.FieldChange) bool { return !strings.HasPrefix(f.Path, "spec."+path) })
+}
+
+// machines checks that exactly the planned machines were created, replaced and deleted.
+func (r *review) machines() {
+	happened := map[string]bool{}
+	for slot, was := range r.before.machines {
+		switch is := r.after.machines[slot]; {
+		case is == nil:
+			happened["delete "+slot] = true
+			r.expect("deletions", r.lost(was.pool, "machine "+slot+" is deleted"), "%s is gone, which is not among the losses", slot)
+		case is.id != was.id:
+			happened["replace "+slot] = true
+			r.expect("deletions", r.lost(was.pool, "machine "+slot+" is replaced"), "%s was replaced, which is not among the losses", slot)
+		}
+	}
+	for slot := range r.after.machines {
+		if r.before.machines[slot] == nil {
+			happened["create "+slot] = true
+		}
+	}
+	planned := map[string]bool{}
+	for _, c := range r.changes {
+		for _, line := range c.Machines {
+			if !strings.HasPrefix(line, "converge ") {
+				planned[line] = true
+			}
+		}
+	}
+	r.expect("sets of machines", maps.Equal(happened, planned), "the machines (-planned +happened): %s", gocmp.Diff(planned, happened))
+}
+
+func (r *review) names() {
+	var losses []string
+	for _, c := range r.changes {
+		losses = append(losses, c.Losses...)
+	}
+	for gone := range r.before.records {
+		label, domain, _ := strings.Cut(gone.name, ".")
+		if !r.after.records[gone] {
+			r.expect("deletions", mention(losses, "name "+gone.name) || mention(losses, "all names in "+domain) || mention(losses, "machine "+label+" is deleted"),
+				"record %v is gone, which is not among the losses", gone)
+		}
+	}
+}
+
+// files compares what is on the disk.
+func (r *review) files(was, is *machine) {
+	for path, old := range was.files {
+		now, stays := is.files[path]
+		if !stays {
+			r.expect("deletions", r.lost(is.pool, "file "+path), "%s has lost %s, which is not among the losses", is.slot, path)
+		}
+		if opened := now.mode &^ old.mode & 0o066; opened != 0 && old.mode.IsRegular() {
+			r.expect("openings", r.lost(is.pool, "file "+path), "%s on %s is opened to %v, which is not among the losses", path, is.slot, now.mode)
+		}
+	}
+	for path, now := range is.files {
+		if now == was.files[path] {
+			continue
+		}
+		own := r.field(is, "files["+path+"]")
+		r.expect("differences", len(own) > 0 || len(r.field(is, "variables")) > 0 || r.elsewhere(is.pool, "file "+path),
+			"%s on %s changed from %v to %v without a word", path, is.slot, was.files[path], now)
+		for _, f := range own {
+			if strings.HasSuffix(f.Path, ".content") && f.Before != "" && f.After != "" {
+				for line := range strings.Lines(now.content) {
+					r.expect("lines", strings.Contains(was.files[path].content, line) || strings.Contains(f.Diff, "+"+line), "%q of %s is in no diff", line, path)
+				}
+			}
+		}
+	}
+}
+
+var (
+	// specFields are the fields of a spec behind those of the desired state that have other names.
+	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp"}
+	// effects are the words for the fields that other objects can change.
+	effects = map[string]string{"firewall": "firewall rule", "zones": "for names in", "ntpServers": "new settings", "httpProxy": "new settings", "vpn": "new settings"}
+	// undone are the fields whose entries are taken off a machine when they leave its desired state, with a word for them.
+	undone = map[string]string{
+		"users": "account", "groups": "group", "downloads": "download", "repositories": "repository", "filesystems": "file system",
+		"modules": "module", "sysctl": "kernel", "swap": "swap", "timezone": "time zone", "locale": "locale", "vpn": "vpn",
+	}
+	// takes and opens match the parts of an entry that take something from a machine, and that give access to it.
+	takes = regexp.MustCompile(`absent: ?true|masked: ?true`)
+	opens = regexp.MustCompile(`admin: ?true|password_login: ?true|certificates: ?true|gateway: ?true|(ssh_keys|sudo): ?"[^"]*"`)
+)
+
+// items compares what the agent has converged to.
+func (r *review) items(was, is *machine) {
+	all := maps.Clone(was.items)
+	maps.Copy(all, is.items)
+	for i := range all {
+		old, had := was.items[i]
+		now, has := is.items[i]
+		if old == now && had == has {
+			continue
+		}
+		what, name := fmt.Sprintf("%s %s on %s, from %q to %q,", i.field, i.name, is.slot, old, now), strings.TrimSuffix(i.name, ".service")
+		own := slices.ContainsFunc(r.field(is, cmp.Or(specFields[i.field], i.field)), func(f *provisionrv1.FieldChange) bool {
+			return strings.Contains(f.Path+f.Before+f.After, name)
+		})
+		// A pool's own time sources hide and reveal those of its network.
+		own = own || i.field == "ntpServers" && len(r.field(is, "ntp")) > 0
+		r.expect("differences", own || effects[i.field] != "" && r.elsewhere(is.pool, effects[i.field]), "%s changed without a word", what)
+		if !has && undone[i.field] != "" && !takes.MatchString(old) || takes.MatchString(now) && !takes.MatchString(old) {
+			r.expect("deletions", r.lost(is.pool, undone[i.field], name), "%s is not among the losses", what)
+		}
+		for _, access := range opens.FindAllString(now, -1) {
+			if !strings.Contains(old, access) {
+				r.expect("openings", r.lost(is.pool, cmp.Or(undone[i.field], i.field), name), "%s with %s is not among the losses", what, access)
+			}
+		}
+	}
+}
+
+var opened = regexp.MustCompile(`^(tcp|udp) (\S+) is opened to (\S+)$`)
+
+// openings tries connections to a slot, at its own firewall and at the cloud's.
+func (r *review) openings(was, is *machine) {
+	var senders []packet
+	for _, address := range []string{"203.0.113.9", "10.1.1.1", "10.2.2.2", "127.95.0.250", "2001:db8::1"} {
+		senders = append(senders, packet{from: netip.MustParseAddr(address)})
+	}
+	for slot, m := range r.after.machines {
+		// One more machine of a pool that was admitted already is no opening.
+		if old := r.before.machines[slot]; old != nil && old.id == m.id || r.of(m.pool).GetAction() == "create" {
+			senders = append(senders, packet{from: m.address, slot: slot, pool: m.pool})
+		}
+	}
+	for _, p := range senders {
+		for _, p.protocol = range []string{"tcp", "udp"} {
+			for _, p.port = range []uint16{22, 80, 81, 82, 9000, 51820, 51821, 51822} {
+				atHost, atCloud := is.admits(p) && !was.admits(p), r.after.admits(is.pool, p) && !r.before.admits(is.pool, p)
+				if atHost || atCloud {
+					r.expect("openings", r.lost(is.pool, "firewall is disabled") || r.opens(is.pool, p),
+						"%s admits %+v anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
+				}
+			}
+		}
+	}
+}
+
+// opens reports whether a pool's losses cover a packet.
+func (r *review) opens(pool string, p packet) bool {
+	return slices.ContainsFunc(r.about(pool, (*provisionrv1.Change).GetLosses), func(line string) bool {
+		m := opened.FindStringSubmatch(line)
+		if m == nil || m[1] != p.protocol {
+			return false
+		}
+		within := slices.ContainsFunc(strings.Split(m[2], ","), func(text string) bool {
+			ports, _ := firewall.ParsePorts(text)
+			return ports.Contains(p.port)
+		})
+		addresses, _ := netip.ParsePrefix(m[3])
+		return within && (slices.Contains([]string{"everybody", "pool:" + p.pool, "machine:" + p.slot, p.from.String()}, m[3]) || addresses.Contains(p.from))
+	})
+}
