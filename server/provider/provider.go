@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -25,7 +27,8 @@ type Provider interface {
 	// sequence and marks the list as incomplete.
 	List(ctx context.Context) iter.Seq2[Instance, error]
 	// Resolve turns requirements into concrete choices of type, image and zone, without changing anything. It returns Invalid,
-	// naming the nearest matches, if they can never be met, and QuotaExceeded if the quota is too small.
+	// naming the nearest matches, if they can never be met, and QuotaExceeded if the quota is too small. All choices have
+	// the same image. A wish with its ID gets that image again, or Invalid once machines cannot boot from it.
 	Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error)
 	// Launch creates the machine from the committed choice, or returns the instance that an earlier call for the same machine id and
 	// attempt created. NoCapacity, QuotaExceeded and Invalid guarantee that nothing was created.
@@ -95,6 +98,13 @@ func SpotOrder(w *provisionrv1.Wish) []bool {
 	return []bool{true}
 }
 
+// WithImage returns a copy of the wish that asks for one image, as Choice.image names it.
+func WithImage(w *provisionrv1.Wish, id string) *provisionrv1.Wish {
+	w = proto.CloneOf(w)
+	w.Image = &provisionrv1.Image{Id: id}
+	return w
+}
+
 // DiskKeeper is implemented by providers whose disks can outlive their machine.
 //
 // A kept disk belongs to a slot. Its tags identify it by cluster, LaunchRequest.slot and position in hardware.disks. For each entry
@@ -121,6 +131,21 @@ func KeptDisks(ctx context.Context, p Provider, slot string) ([]*provisionrv1.Ke
 		return keeper.KeptDisks(ctx, slot)
 	}
 	return nil, nil
+}
+
+// Identified is implemented by providers whose credentials or endpoint decide which account they reach.
+type Identified interface {
+	// Account identifies where List looks, without secrets. The result is stored, so its format must never change. Most calls are
+	// answered from memory.
+	Account(ctx context.Context) (string, error)
+}
+
+// AccountOf returns the account that p reaches, or "" if p is not Identified.
+func AccountOf(ctx context.Context, p Provider) (string, error) {
+	if identified, ok := p.(Identified); ok {
+		return identified.Account(ctx)
+	}
+	return "", nil
 }
 
 // FirewallGroups is implemented by providers that filter in front of the machines. There is one group for each pool, and

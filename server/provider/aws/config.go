@@ -2,6 +2,7 @@ package aws
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -76,6 +77,7 @@ func httpClients(c Config) (map[service]httpClient, error) {
 // apis are the clients of the account.
 type apis struct {
 	ec2 *ec2.Client
+	sts *sts.Client
 	ssm *ssm.Client // nil for a foreign EC2 without an SSM endpoint
 	// foreign is true for an EC2-compatible server not run by AWS, which may lack features such as client tokens.
 	foreign bool
@@ -98,19 +100,23 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 		})
 	}
 	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
-	all := &apis{foreign: foreign(awssdk.ToString(compute().Options().BaseEndpoint))}
-	if arn := p.config.Spec.GetRoleArn(); arn != "" {
-		at := serviceSTS
-		if all.foreign && p.config.Spec.GetSts().GetUrl() == "" {
-			at = serviceEC2 // AWS would reject these credentials, and such servers serve all APIs at one address
-		}
-		security := sts.NewFromConfig(c, func(o *sts.Options) {
+	address := compute().Options().BaseEndpoint
+	all := &apis{foreign: foreign(awssdk.ToString(address))}
+	security := func() *sts.Client {
+		return sts.NewFromConfig(c, func(o *sts.Options) {
+			at := serviceSTS
+			if all.foreign && p.config.Spec.GetSts().GetUrl() == "" {
+				// AWS would reject these credentials, and such servers serve all APIs at one address.
+				at, o.BaseEndpoint = serviceEC2, cmp.Or(o.BaseEndpoint, address)
+			}
 			p.setEndpoint(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 		})
-		role := stscreds.NewAssumeRoleProvider(security, arn, func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = "provisionr" })
+	}
+	if arn := p.config.Spec.GetRoleArn(); arn != "" {
+		role := stscreds.NewAssumeRoleProvider(security(), arn, func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = "provisionr" })
 		c.Credentials = awssdk.NewCredentialsCache(role, func(o *awssdk.CredentialsCacheOptions) { o.ExpiryWindow = 5 * time.Minute })
 	}
-	all.ec2 = compute()
+	all.ec2, all.sts = compute(), security()
 	parameters := ssm.NewFromConfig(c, func(o *ssm.Options) {
 		p.setEndpoint(serviceSSM, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 	})

@@ -5,6 +5,8 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -71,6 +73,7 @@ type Provider struct {
 
 var (
 	_ provider.Provider       = (*Provider)(nil)
+	_ provider.Identified     = (*Provider)(nil)
 	_ provider.FirewallGroups = (*Provider)(nil)
 )
 
@@ -101,6 +104,16 @@ func New(c Config) (*Provider, error) {
 // Capabilities implements provider.Provider.
 func (p *Provider) Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: settleWindow, UserDataLimit: userDataLimit, ListPage: listPage}
+}
+
+// Account implements provider.Identified: PROJECT/REGION, and @HOST for an endpoint that is not Google's. Credentials play no part,
+// because every call names the project.
+func (p *Provider) Account(context.Context) (string, error) {
+	account := p.project + "/" + p.region
+	if at, err := url.Parse(p.config.Spec.GetCompute().GetUrl()); err == nil && at.Host != "" && !strings.HasSuffix(at.Hostname(), ".googleapis.com") {
+		account += "@" + at.Host
+	}
+	return account, nil
 }
 
 // Limiter returns the rate limiter of all API calls.

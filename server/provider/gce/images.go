@@ -45,6 +45,10 @@ func (p *Provider) image(ctx context.Context, api *compute.Service, w *provision
 	if err != nil {
 		return nil, err
 	}
+	// Such an image can be read, but not used (https://cloud.google.com/compute/docs/images/deprecate-custom).
+	if d := found.Deprecated; d != nil && (d.State == "OBSOLETE" || d.State == "DELETED") {
+		return nil, provider.Errorf(provider.Invalid, "gce: image %s is %s", found.Name, strings.ToLower(d.State))
+	}
 	if slices.ContainsFunc(found.GuestOsFeatures, func(f *compute.GuestOsFeature) bool { return f.Type == "WINDOWS" }) {
 		return nil, provider.Errorf(provider.Invalid, "gce: image %s is for Windows", found.Name)
 	}

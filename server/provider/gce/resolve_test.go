@@ -43,6 +43,7 @@ func TestResolve(t *testing.T) {
 		{"a root disk too small", wish(hardware(&provisionrv1.Hardware{DiskGib: 5})), []string{"no room for image"}, provider.Invalid},
 		{"key pair", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }), []string{"key pairs"}, provider.Invalid},
 		{"IPv6 if there is none", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{Ipv6: true} }), []string{"IPv6"}, provider.Invalid},
+		{"an obsolete image", wish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Id: "golden-0"} }), []string{"is obsolete"}, provider.Invalid},
 		{"an image's parameter", wish(func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Parameter: "/x"} }), []string{"images are chosen"}, provider.Invalid},
 	} {
 		t.Run(test.name, func(t *testing.T) {

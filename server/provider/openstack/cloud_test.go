@@ -85,6 +85,9 @@ func newCloud() *cloud {
 	c.on("GET /image/v2/images", 200, func(*http.Request, object) any {
 		return object{"images": []object{{"id": "img", "name": "debian-12", "status": "active", "min_disk": 2}}}
 	})
+	c.on("GET /image/v2/images/hidden", 200, func(*http.Request, object) any {
+		return object{"id": "hidden", "name": "debian-12", "status": "active", "os_hidden": true}
+	})
 	c.on("GET "+compute+"flavors/detail", 200, func(*http.Request, object) any {
 		return object{"flavors": []object{{"id": "small", "name": "small", "vcpus": 1, "ram": 1024, "disk": 10}}}
 	})

@@ -63,6 +63,7 @@ type Provider struct {
 var (
 	_ provider.Provider       = (*Provider)(nil)
 	_ provider.FirewallGroups = (*Provider)(nil)
+	_ provider.Identified     = (*Provider)(nil)
 	_ provider.DiskKeeper     = (*Provider)(nil)
 )
 

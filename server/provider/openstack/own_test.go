@@ -95,3 +95,20 @@ func TestReservedAddress(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestAccount(t *testing.T) {
+	if got, err := provider.AccountOf(t.Context(), newCloud().provider(t, "c1")); got != "p@cloud/compute/v2.1" || err != nil {
+		t.Errorf("got %q, %v; want the project at the compute endpoint", got, err)
+	}
+}
+
+func TestHiddenImageIsFoundByItsID(t *testing.T) {
+	p := newCloud().provider(t, "c1")
+	wish := &provisionrv1.Wish{Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: "net"}}}
+	if offer, err := p.Resolve(t.Context(), provider.WithImage(wish, "hidden")); err != nil || offer.GetChoices()[0].GetImage() != "hidden" {
+		t.Errorf("got %v, %v; want the hidden image", offer, err)
+	}
+	if _, err := p.Resolve(t.Context(), provider.WithImage(wish, "deleted")); provider.KindOf(err) != provider.Invalid {
+		t.Errorf("a deleted image: %v, want it invalid", err)
+	}
+}

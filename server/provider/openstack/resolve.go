@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -249,7 +250,17 @@ func (p *Provider) resolveImage(ctx context.Context, s *session, wish *provision
 	if err != nil {
 		return nil, err
 	}
-	if found := pickImage(all, wish); found != nil {
+	found := pickImage(all, wish)
+	if id := wish.GetImage().GetId(); found == nil && id != "" {
+		// Operators hide an image when they publish its successor. It still boots, but is not listed (Image API, os_hidden).
+		hidden, err := images.Get(ctx, s.image, url.PathEscape(id)).Extract()
+		if err == nil {
+			found = pickImage([]images.Image{*hidden}, wish)
+		} else if code(err) != http.StatusNotFound {
+			return nil, fail(err, "looking at image "+id)
+		}
+	}
+	if found != nil {
 		if found.Properties["os_type"] == "windows" { // Glance's "Useful image properties"
 			return nil, provider.Errorf(provider.Invalid, "openstack: image %s is for Windows", found.Name)
 		}

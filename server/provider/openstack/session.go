@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,6 +59,19 @@ func (p *Provider) open(ctx context.Context) (*session, error) {
 		p.refusal, p.refusedUntil = err, time.Now().Add(refusalTime)
 	}
 	return s, err
+}
+
+// Account implements provider.Identified: PROJECT@ENDPOINT. The endpoint is that of the compute API, which differs between regions.
+func (p *Provider) Account(ctx context.Context) (string, error) {
+	s, err := p.open(ctx)
+	if err != nil {
+		return "", err
+	}
+	at, err := url.Parse(s.compute.Endpoint)
+	if err != nil {
+		return "", provider.Errorf(provider.Invalid, "openstack: the catalogue's compute endpoint is not a URL")
+	}
+	return s.project + "@" + at.Host + strings.TrimSuffix(at.Path, "/"), nil
 }
 
 func (p *Provider) login(ctx context.Context) (*session, error) {

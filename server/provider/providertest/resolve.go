@@ -16,6 +16,13 @@ func (r *run) resolveHardware(t *testing.T, p provider.Provider) {
 	if first, second := r.resolve(t, p, w), r.resolve(t, r.New(t, r.cluster), w); !equal(first, second) {
 		t.Errorf("the same wish came to %v, then to %v", first, second)
 	}
+	// A pool pins its image by the ID that the choice has. Providers on a server's own host have no IDs to ask for.
+	if c := p.Capabilities(); c.Grouped || !c.HostBound && !c.Adopted {
+		selected := r.resolve(t, p, w)
+		if pinned := r.resolve(t, p, provider.WithImage(w, selected[0].GetImage())); !equal(selected, pinned) {
+			t.Errorf("the selector came to %v, and its image's ID to %v", selected, pinned)
+		}
+	}
 	w.Hardware = &provisionrv1.Hardware{Cpus: 2, MemoryMib: 3000}
 	choices := r.resolve(t, p, w)
 	for _, c := range choices {

@@ -58,6 +58,8 @@ type Cloud struct {
 	leftovers map[machineKey]*Instance
 	disks     map[diskKey]*keptDisk
 	groups    map[groupKey]*group
+	// builds holds the builds of each image that SetBuilds has changed.
+	builds    map[string][]string
 	used      map[netip.Addr]bool
 	next      map[string]netip.Addr
 	serial    int

@@ -42,7 +42,7 @@ func catalogue() []machineType {
 
 func zones() []string { return []string{"sim-a", "sim-b", "sim-c"} }
 
-// images returns the names of all images for an architecture. An image's id is its name.
+// images returns the names of all images for an architecture.
 func images(architecture string) []string {
 	var all []string
 	for _, release := range []string{"11", "12", "13"} {
@@ -158,7 +158,7 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	image, err := imageFor(w, architecture)
+	image, err := c.imageFor(w, architecture)
 	if err != nil {
 		return nil, err
 	}
@@ -229,13 +229,31 @@ func typesFor(h *provisionrv1.Hardware, architecture string) ([]machineType, err
 	return wanted, nil
 }
 
-func imageFor(w *provisionrv1.Wish, architecture string) (string, error) {
-	all := images(architecture)
-	wanted := cmp.Or(w.GetImage().GetId(), w.GetImage().GetName(),
-		fmt.Sprintf("%s-%s-%s", w.GetOs().GetDistribution(), w.GetOs().GetRelease(), architecture))
+// SetBuilds replaces the builds of an image, as its vendor might. They are IDs, oldest first. At first an image has one build, whose ID
+// is its name.
+func (c *Cloud) SetBuilds(image string, ids ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.builds == nil {
+		c.builds = map[string][]string{}
+	}
+	c.builds[image] = ids
+}
+
+// imageFor returns the ID of the build that a wish names, or of the newest build of the image that it selects.
+func (c *Cloud) imageFor(w *provisionrv1.Wish, architecture string) (string, error) {
+	all, id := images(architecture), w.GetImage().GetId()
+	wanted := cmp.Or(id, w.GetImage().GetName(), fmt.Sprintf("%s-%s-%s", w.GetOs().GetDistribution(), w.GetOs().GetRelease(), architecture))
 	for _, name := range slices.Backward(all) {
-		if ok, err := path.Match(wanted, name); err == nil && ok {
-			return name, nil
+		builds, changed := c.builds[name]
+		if !changed {
+			builds = []string{name}
+		}
+		if slices.Contains(builds, id) {
+			return id, nil
+		}
+		if ok, err := path.Match(wanted, name); err == nil && ok && id == "" && len(builds) > 0 {
+			return builds[len(builds)-1], nil
 		}
 	}
 	return "", unknown("image", wanted, all)

@@ -145,6 +145,7 @@ func (c *catalog) addImages(next func() uint64) {
 		{"ubuntu-os-cloud", "ubuntu-2404-noble-amd64-v20260101", "ubuntu-2404-lts-amd64", "X86_64", "2026-01-01T00:00:00.000-08:00", ""},
 		{"ubuntu-os-cloud", "ubuntu-2404-noble-arm64-v20260101", "ubuntu-2404-lts-arm64", "ARM64", "2026-01-01T00:00:00.000-08:00", ""},
 		{"ubuntu-os-cloud", "ubuntu-2510-questing-amd64-v20260101", "ubuntu-2510-amd64", "X86_64", "2026-01-01T00:00:00.000-08:00", ""},
+		{c.project, "golden-0", "golden", "X86_64", "2026-01-01T00:00:00.000-08:00", "OBSOLETE"},
 		{c.project, "golden-1", "golden", "X86_64", "2026-02-01T00:00:00.000-08:00", ""},
 		{c.project, "golden-2", "golden", "X86_64", "2026-03-01T00:00:00.000-08:00", ""},
 	} {

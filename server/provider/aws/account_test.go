@@ -1,0 +1,32 @@
+package aws
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+)
+
+func TestAccount(t *testing.T) {
+	c := startCloud(t, ec2test.Config{Account: "210987654321"})
+	for want, endpoint := range map[string]string{
+		"210987654321/eu-central-1":                                         "",
+		"210987654321/eu-central-1@" + strings.TrimPrefix(c.url, "http://"): c.url,
+	} {
+		p := c.provider(t, "c1", func(config *Config) { config.Spec.Ec2 = &provisionrv1.Endpoint{Url: endpoint} })
+		var calls atomic.Int32
+		c.mu.Lock()
+		c.watch = func() { calls.Add(1) }
+		c.mu.Unlock()
+		for range 2 {
+			if got, err := p.Account(t.Context()); got != want || err != nil {
+				t.Errorf("got %q, %v; want %q", got, err, want)
+			}
+		}
+		if calls.Load() != 1 {
+			t.Errorf("%d calls, want 1", calls.Load())
+		}
+	}
+}
