@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ const (
 	verdictMissing  = "missing"
 	verdictExpected = "expected"
 	verdictKept     = "kept"
+	verdictAltered  = "altered"
 )
 
 func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
@@ -31,12 +33,12 @@ func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.Audi
 	if snapshot.Provider(req.Name) == nil {
 		return nil, notFound("provider", req.Name)
 	}
-	p, err := s.Providers.Provider(req.Name)
+	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	defer cancel()
+	p, err := s.providerOf(ctx, snapshot, req.Name)
 	if err != nil {
 		return nil, incompleteListError(req.Name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
-	defer cancel()
 	var instances []provider.Instance
 	for i, err := range p.List(ctx) {
 		if err != nil {
@@ -48,15 +50,23 @@ func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.Audi
 	if err != nil {
 		return nil, incompleteListError(req.Name, err)
 	}
+	altered, err := s.alteredGroups(ctx, snapshot, req.Name, p)
+	if err != nil {
+		return nil, incompleteListError(req.Name, err)
+	}
 	// Read the records again, to include machines that were launched during the listing.
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return &provisionrv1.AuditProviderResponse{Entries: append(auditEntries(snapshot, req.Name, instances), keptDisks(req.Name, disks)...), Version: snapshot.Version()}, nil
+	entries := slices.Concat(auditEntries(snapshot, req.Name, instances), keptDisks(req.Name, disks), altered)
+	return &provisionrv1.AuditProviderResponse{Entries: entries, Version: snapshot.Version()}, nil
 }
 
 // incompleteListError is the error for an incomplete listing, from which an audit would wrongly report machines as missing.
 func incompleteListError(name string, err error) error {
+	if errs.Is(err, errs.Conflict) {
+		return err // It names the wrong account and the remedy.
+	}
 	kind := errs.Unavailable
 	if k := provider.KindOf(err); k == provider.Unauthorized || k == provider.Invalid {
 		kind = errs.Conflict

@@ -24,11 +24,16 @@ type fakeClouds struct {
 	mu     sync.Mutex
 	byName map[string]*fakeCloud
 	tried  []*provisionrv1.Provider
+	// all answers for every name, if set.
+	all provider.Provider
 }
 
 func (f *fakeClouds) Provider(name string) (provider.Provider, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.all != nil {
+		return f.all, nil
+	}
 	if c := f.byName[name]; c != nil {
 		return c, nil
 	}
@@ -72,9 +77,13 @@ type fakeCloud struct {
 	wish      *provisionrv1.Wish
 	planned   provider.Firewall
 	disks     []*provisionrv1.KeptDisk
+	account   string
+	groups    []string
 }
 
 func (c *fakeCloud) Capabilities() provider.Capabilities { return c.caps }
+
+func (c *fakeCloud) Account(context.Context) (string, error) { return c.account, nil }
 
 func (c *fakeCloud) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	if c.network != nil {
@@ -125,8 +134,11 @@ func (c *fakeCloud) PlanFirewall(_ context.Context, f provider.Firewall) (provid
 	c.planned = f
 	return c.firewall, nil
 }
-func (c *fakeCloud) Firewalls(context.Context) ([]string, error)  { return nil, nil }
-func (c *fakeCloud) DeleteFirewall(context.Context, string) error { return nil }
+func (c *fakeCloud) Firewalls(context.Context) ([]string, error) { return slices.Clone(c.groups), nil }
+func (c *fakeCloud) DeleteFirewall(_ context.Context, pool string) error {
+	c.groups = slices.DeleteFunc(c.groups, func(p string) bool { return p == pool })
+	return nil
+}
 
 func anySeed(_ *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) {
 	if n.GetMetadata().GetName() == "" {
@@ -143,10 +155,6 @@ func anyAdoption(_ *state.Snapshot, m *provisionrv1.Machine) (Adoption, error) {
 		URL: "https://192.0.2.1:7443/boot/v1/adopt/" + m.GetMetadata().GetName(), Pin: "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
 		Token: fmt.Sprintf("token-%d", m.GetStatus().GetAttempt()),
 	}, nil
-}
-
-func anyFirewall(_ *state.Snapshot, p *provisionrv1.Pool, n *provisionrv1.Network) provider.Firewall {
-	return provider.Firewall{Pool: p.GetMetadata().GetName(), Network: n}
 }
 
 // cloud commits a provider of a cloud with a network, and has it answer by c.

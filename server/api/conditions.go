@@ -190,6 +190,8 @@ func changedBy(cmd *raftlogv1.Command) (kind, name string) {
 		return c.DeleteObject.GetKind(), c.DeleteObject.GetName()
 	case *raftlogv1.Command_ScalePool:
 		return "pools", c.ScalePool.GetName()
+	case *raftlogv1.Command_PinImage:
+		return "pools", c.PinImage.GetPool()
 	case *raftlogv1.Command_SteerRollout:
 		return "pools", c.SteerRollout.GetPool()
 	case *raftlogv1.Command_AdoptMachine:

@@ -43,7 +43,7 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	if snapshot.Provider(providerName) == nil {
 		return nil, notFound("provider", providerName)
 	}
-	p, err := s.Providers.Provider(providerName)
+	p, err := s.providerOf(ctx, snapshot, providerName)
 	if err != nil {
 		return nil, diskError(req.Name, err)
 	}
@@ -67,6 +67,9 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 }
 
 func diskError(name string, err error) error {
+	if errs.Is(err, errs.Conflict) {
+		return err // It names the wrong account and the remedy.
+	}
 	switch provider.KindOf(err) {
 	case provider.Held:
 		return errs.New(errs.Conflict, "cannot delete disk %s: %w", name, err).WithHint("the disk is in use: scale the pool down first")

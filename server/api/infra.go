@@ -41,8 +41,10 @@ func (s *infraService) ListProviders(ctx context.Context, req *provisionrv1.List
 func (s *infraService) DeleteInfra(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
 	// The method must not be a way around those that delete pools, machines and users.
 	switch req.Kind {
-	case "zones", "networks", "providers":
+	case "zones", "networks":
 		return s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
+	case "providers":
+		return s.deleteProvider(ctx, req)
 	case "disks":
 		return s.deleteDisk(ctx, req)
 	}

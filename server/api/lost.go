@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,7 +27,7 @@ func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseP
 	if snapshot.Provider(req.Name) == nil {
 		return nil, notFound("provider", req.Name)
 	}
-	why := s.silent(ctx, req.Name)
+	why := s.silent(ctx, snapshot, req.Name)
 	if why == nil {
 		return nil, errs.New(errs.Conflict, "provider %s is responding: its machines are not lost", req.Name).
 			WithHint("use `provisionr delete` to delete its machines or pools")
@@ -44,9 +45,9 @@ func loseMachines(provider string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: provider}}}
 }
 
-// silent returns an error if a provider does not answer. One listed machine counts as an answer, because abandoned machines are deleted as
+// silent returns an error if a provider does not answer for the account of its machines. One listed machine counts as an answer, because abandoned machines are deleted as
 // soon as the provider lists them.
-func (s *infraService) silent(ctx context.Context, name string) error {
+func (s *infraService) silent(ctx context.Context, snapshot *state.Snapshot, name string) error {
 	p, err := s.Providers.Provider(name)
 	if err != nil {
 		return err
@@ -56,7 +57,9 @@ func (s *infraService) silent(ctx context.Context, name string) error {
 	for _, err := range p.List(ctx) {
 		return err
 	}
-	return ctx.Err()
+	// Only the leader's word counts, or one server with wrong credentials could give up machines that the leader still reaches.
+	object := snapshot.Provider(name)
+	return cmp.Or(ctx.Err(), state.WrongAccount(object, object.GetStatus().GetOtherAccount()))
 }
 
 // machinesAt returns the sorted slots of a provider's launched machines.

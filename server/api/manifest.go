@@ -62,7 +62,7 @@ func (s *manifestService) plan(ctx context.Context, req *provisionrv1.PlanReques
 	}
 	changes := plan(ctx, snapshot, after, objects)
 	// The changes carry the errors.
-	_ = s.ask(ctx, snapshot, objects, changes)
+	_ = s.ask(ctx, snapshot, after, objects, changes)
 	s.interrupts(ctx, snapshot, after, changes)
 	return &provisionrv1.PlanResponse{Changes: changes, Version: snapshot.Version()}, nil
 }
@@ -101,7 +101,7 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	}
 	changes := plan(ctx, snapshot, after, objects)
 	if refused == nil {
-		if err := s.ask(ctx, snapshot, objects, changes); err != nil {
+		if err := s.ask(ctx, snapshot, after, objects, changes); err != nil {
 			return nil, err
 		}
 	}
@@ -151,7 +151,10 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			m.Uid, m.Generation, m.Created, m.Deleted = "", 0, nil, nil
 		}
 		if p := o.GetPool(); p != nil {
-			p.Status, p.Rollout, p.Initializations, p.Fleet = nil, nil, nil, nil
+			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images = nil, nil, nil, nil, nil
+		}
+		if p := o.GetProvider(); p != nil {
+			p.Status = nil
 		}
 		if n := o.GetNetwork(); n != nil {
 			n.Written = nil

@@ -33,54 +33,68 @@ type Providers interface {
 	Trial(object *provisionrv1.Provider) (provider.Provider, error)
 }
 
-// inquiry checks one pool, or one network without a pool, with its provider.
+// inquiry checks one pool, one network without a pool, or one provider's new settings with the provider.
 type inquiry struct {
-	base     *base
-	snapshot *state.Snapshot
-	// objects are those of the manifest.
-	objects []*provisionrv1.Object
-	pool    *provisionrv1.Pool
-	change  *provisionrv1.Change
-	// grows is set if machines will be launched.
-	grows bool
+	base *base
+	// snapshot and after are the state before and after the manifest, which holds the objects.
+	snapshot, after *state.Snapshot
+	objects         []*provisionrv1.Object
+	pool            *provisionrv1.Pool
+	change          *provisionrv1.Change
+	// grows is set if machines will be launched, and unchanged if the manifest leaves the pool as it is.
+	grows, unchanged bool
 	// alone is the network if there is no pool. completed is the network with the provider's values filled in.
 	alone, completed *provisionrv1.Network
+	// resettled is the provider if there is neither.
+	resettled *provisionrv1.Provider
 	// kinds holds the kind of each entry in change.Errors.
 	kinds []errs.Kind
 }
 
 // ask adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
 // warning.
-func (b *base) ask(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) error {
-	var asked []*inquiry
+func (b *base) ask(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) error {
+	var pools, providers []*inquiry
 	for i, o := range objects {
-		if p := o.GetPool(); p != nil && changes[i].Action != actionNone {
-			asked = append(asked, &inquiry{
-				base: b, snapshot: snapshot, objects: objects, pool: p, change: changes[i],
-				grows: slices.ContainsFunc(changes[i].Machines, launches),
-			})
+		q := &inquiry{base: b, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
+		switch {
+		case changes[i].Action == actionNone:
+		case o.GetPool() != nil:
+			q.pool, q.grows = o.GetPool(), slices.ContainsFunc(changes[i].Machines, launches)
+			pools = append(pools, q)
+		case o.GetProvider() != nil && changes[i].Action == actionUpdate:
+			q.resettled = o.GetProvider()
+			providers = append(providers, q)
 		}
 	}
-	asked = append(asked, b.networks(asked, snapshot, objects, changes)...)
-	var running sync.WaitGroup
-	places := make(chan struct{}, maxAsked)
-	for _, q := range asked {
-		places <- struct{}{}
-		running.Go(func() {
-			defer func() { <-places }()
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
-			defer cancel()
-			q.run(ctx)
-		})
-	}
-	running.Wait()
+	asked := slices.Concat(providers, pools, b.networks(pools, snapshot, objects, changes))
+	inParallel(asked, func(_ int, q *inquiry) {
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		defer cancel()
+		q.run(ctx)
+	})
 	b.checkOverlaps(ctx, snapshot, objects, asked)
+	b.reviewUnchanged(ctx, snapshot, after, objects, changes)
 	return refusal(asked)
 }
 
-// launches reports whether a line of a plan launches a machine. The summary line of a truncated plan counts as one.
+// inParallel calls f for all items, at most maxAsked at a time.
+func inParallel[T any](items []T, f func(int, T)) {
+	var running sync.WaitGroup
+	places := make(chan struct{}, maxAsked)
+	for i, item := range items {
+		places <- struct{}{}
+		running.Go(func() {
+			defer func() { <-places }()
+			f(i, item)
+		})
+	}
+	running.Wait()
+}
+
+// launches reports whether a line of a plan launches a machine.
 func launches(line string) bool {
-	return strings.HasPrefix(line, "create ") || strings.HasPrefix(line, "replace ") || strings.HasPrefix(line, "and ")
+	return strings.HasPrefix(line, "create ") || strings.HasPrefix(line, "replace ")
 }
 
 // refusal combines the providers' rejections into one error, or returns nil.
@@ -123,8 +137,12 @@ func (q *inquiry) run(ctx context.Context) {
 		q.resolveNetwork(ctx)
 		return
 	}
+	if q.resettled != nil {
+		q.checkAccount(ctx)
+		return
+	}
 	name := state.ProviderName(q.pool)
-	p, err := q.provider(name)
+	p, err := q.provider(ctx, name)
 	if err != nil {
 		q.recordProviderError(name, "images, types and quota", err)
 		return
@@ -144,18 +162,21 @@ func (q *inquiry) run(ctx context.Context) {
 		}
 		q.completed = network
 	}
-	q.resolve(ctx, p, network, q.snapshot.Cluster().GetId())
+	if !q.unchanged {
+		q.resolve(ctx, p, network)
+	}
+	q.lookForNewerImage(ctx, p, network)
 	q.firewall(ctx, p, name, network)
 }
 
 // provider returns the running provider, or a trial one if the manifest changes it.
-func (q *inquiry) provider(name string) (provider.Provider, error) {
+func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider, error) {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name && !proto.Equal(p.GetSpec(), q.snapshot.Provider(name).GetSpec()) {
 			return q.base.Providers.Trial(p)
 		}
 	}
-	return q.base.Providers.Provider(name)
+	return q.base.providerOf(ctx, q.snapshot, name)
 }
 
 // kind returns a provider's kind, from the manifest or else from the state.
@@ -200,12 +221,11 @@ func completed(ctx context.Context, p provider.Provider, n *provisionrv1.Network
 	return n, nil
 }
 
-func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *provisionrv1.Network, cluster string) {
+func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
 	s, name := q.pool.GetSpec(), state.ProviderName(q.pool)
-	offer, err := p.Resolve(ctx, &provisionrv1.Wish{
-		ClusterId: cluster, Pool: q.change.Name, Os: s.GetOs(), Hardware: s.GetHardware(), Image: s.GetImage(),
-		Placement: s.GetPlacement(), Spot: s.GetSpot(), Network: network, Count: s.GetSize(),
-	})
+	wish := q.snapshot.WishOf(q.pool, network)
+	wish.Count = s.GetSize()
+	offer, err := q.pinnedOffer(ctx, p, wish)
 	if err != nil {
 		q.recordProviderError(name, "image, type and quota", err)
 		return
@@ -221,30 +241,13 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 	}
 }
 
-func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string, network *provisionrv1.Network) {
-	groups, ok := p.(provider.FirewallGroups)
-	if !ok || q.base.Firewall == nil {
-		return
-	}
-	wanted := q.base.Firewall(q.snapshot, q.pool, network)
-	plan, err := groups.PlanFirewall(ctx, wanted)
-	if err != nil {
-		q.recordProviderError(name, "firewall group", err)
-		return
-	}
-	for _, line := range plan.Lines() {
-		q.say("firewall: %s", line)
-	}
-	for _, kept := range wanted.Kept {
-		q.warn("the firewall group of %s keeps out %s", name, kept)
-	}
-}
-
 // recordProviderError records a definite rejection as a plan error, and any other failure as a warning.
 func (q *inquiry) recordProviderError(name, what string, err error) {
 	switch kind := provider.KindOf(err); {
 	case errs.Is(err, errs.Unsupported):
 		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
+	case errs.Is(err, errs.Conflict):
+		q.warn("%s: %s", err, errs.HintOf(err))
 	case kind == provider.Unauthorized && q.alone != nil:
 		q.warn("provider %s: %s", name, err) // No machine is launched yet, and the servers may get credentials later.
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
@@ -274,9 +277,9 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 			lines = append(lines, what+": "+strings.Join(all, between))
 		}
 	}
-	line("image", ", then ", func(c *provisionrv1.Choice) string { return named(c.GetImageName(), c.GetImage()) })
+	line("image", ", then ", func(c *provisionrv1.Choice) string { return state.Named(c.GetImageName(), c.GetImage()) })
 	line("type", ", then ", func(c *provisionrv1.Choice) string {
-		t := named(c.GetTypeName(), c.GetType())
+		t := state.Named(c.GetTypeName(), c.GetType())
 		if t == "" || c.GetCpus() == 0 && c.GetMemoryMib() == 0 {
 			return t
 		}
@@ -299,17 +302,6 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 		return c.GetZone()
 	})
 	return lines
-}
-
-// named returns "name (id)", or just one if they are equal or the other is empty.
-func named(name, id string) string {
-	switch {
-	case name == "" || name == id:
-		return id
-	case id == "":
-		return name
-	}
-	return name + " (" + id + ")"
 }
 
 // usableAddress reports whether a machine can use the address: it is in range, and neither the gateway nor either end.

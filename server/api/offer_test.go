@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 func twoChoices() *provisionrv1.Offer {
@@ -63,8 +64,8 @@ func TestPlanTellsWhatTheProviderGives(t *testing.T) {
 	_, err = api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
 	c.ok(err)
 
-	// What does not change is not asked about.
-	cloud.wish = nil
+	// What does not change gets no offer.
+	cloud.wish, cloud.firewall = nil, provider.FirewallPlan{}
 	plan, err = api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: objects})
 	c.ok(err)
 	if cloud.wish != nil || len(plan.Changes[0].Provider) > 0 {
@@ -165,10 +166,10 @@ func TestPlanOfNewProvider(t *testing.T) {
 // A provider that does not answer leaves a plan without its part, after a bounded time.
 func TestSilentProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &inquiry{change: &provisionrv1.Change{Name: "web"}, pool: poolAt("web", 1, "amazon").GetPool()}
+		q := &inquiry{snapshot: state.New().Read(), change: &provisionrv1.Change{Name: "web"}, pool: poolAt("web", 1, "amazon").GetPool()}
 		ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
 		defer cancel()
-		q.resolve(ctx, &fakeCloud{}, nil, "c")
+		q.resolve(ctx, &fakeCloud{}, nil)
 		if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "did not answer within 15s") || len(q.change.Errors) > 0 {
 			t.Errorf("%v", q.change)
 		}

@@ -38,6 +38,9 @@ func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Sna
 			continue
 		}
 		deletionLosses(snapshot, o, c)
+		if o.GetProvider() != nil {
+			s.planProviderDeletion(ctx, snapshot, c)
+		}
 		if pool := o.GetPool(); pool != nil {
 			newNeighbours(ctx, snapshot, after).losePool(pool, c)
 		} else {

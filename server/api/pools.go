@@ -56,7 +56,7 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 func withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	return &provisionrv1.Pool{
 		ApiVersion: p.ApiVersion, Kind: p.Kind, Metadata: p.Metadata, Spec: p.Spec,
-		Status: poolview.Of(snapshot, p).Status(), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet,
+		Status: poolview.Of(snapshot, p).Status(), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet, Images: p.Images,
 	}
 }
 

@@ -30,7 +30,7 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 	if !spec.Cloud(q.kind(name)) {
 		return
 	}
-	p, err := q.provider(name)
+	p, err := q.provider(ctx, name)
 	if err == nil {
 		q.completed, err = completed(ctx, p, q.alone)
 	}

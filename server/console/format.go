@@ -53,7 +53,7 @@ func tone(state string) string {
 	switch state {
 	case "ready", "done", "proven", "succeeded", "approved", "alive", "matched", "ok", "active", "open":
 		return "good"
-	case "degraded", "unreachable", "failed", "failing", "halted", "rejected", "orphan", "missing", "denied", "unauthenticated", "quarantined":
+	case "degraded", "unreachable", "failed", "failing", "halted", "rejected", "orphan", "missing", "altered", "denied", "unauthenticated", "quarantined":
 		return "bad"
 	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "warning", "disabled", "blocked":
 		return "warn"

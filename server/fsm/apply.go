@@ -101,6 +101,10 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.autoscale(kind.Autoscale)
 	case *raftlogv1.Command_ExpirePool:
 		return a.expirePool(kind.ExpirePool.GetPool())
+	case *raftlogv1.Command_RecordAccount:
+		return a.recordAccount(kind.RecordAccount)
+	case *raftlogv1.Command_PinImage:
+		return a.pinImage(kind.PinImage)
 	case *raftlogv1.Command_RecordJobs:
 		return a.recordJobs(kind.RecordJobs)
 	case *raftlogv1.Command_CreateMachine:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -155,9 +156,40 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 				WithHint("create another provider, and move the pools to it")
 		}
 	}
-	a.Put(&provisionrv1.Provider{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()})
+	provider := &provisionrv1.Provider{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	// A provider without machines may move to another account.
+	if state.SameSettings(present, wanted) || state.MachinesAt(&a.Tx.Snapshot, name) > 0 {
+		provider.Status = present.GetStatus()
+	}
+	a.Put(provider)
 	a.changed(what, "Provider", name, "")
 	return nil
+}
+
+// recordAccount records the account that holds a provider's machines, and whether the leader reaches another.
+func (a *applier) recordAccount(c *raftlogv1.RecordAccount) *errs.Error {
+	present := a.Provider(c.GetProvider())
+	if present == nil {
+		return notFound("provider", c.GetProvider())
+	}
+	status := state.StatusAfter(present, clip(c.GetAccount(), maxDetail), c.GetHasMachines())
+	if proto.Equal(status, present.GetStatus()) {
+		return nil
+	}
+	a.setAccount(present, status)
+	switch {
+	case status.GetOtherAccount() != "":
+		a.event("ProviderAccountChanged", state.AccountFault(a.Provider(c.GetProvider())), true, "", nil)
+	case present.GetStatus() != nil:
+		a.event("ProviderAccountFound", "provider "+c.GetProvider()+" finds its machines in account "+status.GetAccount(), false, "", nil)
+	}
+	return nil
+}
+
+func (a *applier) setAccount(present *provisionrv1.Provider, status *provisionrv1.ProviderStatus) {
+	provider := proto.CloneOf(present)
+	provider.Status, provider.Metadata.Version = status, a.version
+	a.Put(provider)
 }
 
 func (a *applier) deleteProvider(name string) *errs.Error {

@@ -161,6 +161,9 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 		a.phaseEvent(m)
 		lost++
 	}
+	if present := a.Provider(provider); present.GetStatus() != nil {
+		a.setAccount(present, nil)
+	}
 	a.event("ProviderLost", fmt.Sprintf("%d machines of provider %s were declared lost", lost, provider), true, "", nil)
 	return nil
 }

@@ -67,7 +67,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		}
 		a.releaseNames(present, pool)
 	}
-	pool.Initializations = present.GetInitializations()
+	pool.Initializations, pool.Images = present.GetInitializations(), present.GetImages()
 	a.startRollout(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {

@@ -17,7 +17,15 @@ func outlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	if p.GetMetadata().GetDeleted() != nil {
 		return nil
 	}
-	return slices.Concat(lifetimeOutlook(s, p), scalingOutlook(p), jobsOutlook(s, p))
+	return slices.Concat(providerOutlook(s, p), lifetimeOutlook(s, p), scalingOutlook(p), jobsOutlook(s, p))
+}
+
+func providerOutlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
+	lines := []string{state.AccountFault(s.Provider(state.ProviderName(p)))}
+	if i := state.StoredImage(p, s.SelectorOf(state.ProviderName(p), p.GetSpec())); i >= 0 {
+		lines = append(lines, state.NewerImage(p.GetMetadata().GetName(), p.GetImages()[i]))
+	}
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
 func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {

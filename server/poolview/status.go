@@ -48,7 +48,7 @@ func (v *Pool) Status() *provisionrv1.PoolStatus {
 	case unfinished:
 		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
 	default:
-		status.State, status.Message = StateReady, cmp.Or(c.down, c.remark(p))
+		status.State, status.Message = StateReady, cmp.Or(c.down, state.AccountFault(v.snapshot.Provider(state.ProviderName(p))), c.remark(p))
 		if why := v.Health(); why != "" && v.UpToDate > 0 {
 			status.State, status.Message = StateDegraded, why
 		}

@@ -1,7 +1,9 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -148,6 +150,7 @@ func (t *term) openAccount(ctx context.Context, name string) *account {
 	}
 	t.accounts[name] = a
 	t.workers.Go(func() { t.list(ctx, name, a.pacing, a.kick) })
+	t.workers.Go(func() { t.watchImages(ctx, name) })
 	t.workers.Go(func() { t.listGroups(ctx, name, a.regroup) })
 	return a
 }
@@ -197,7 +200,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 	}
 }
 
-// listOnce returns a listing that is known only if it is complete.
+// listOnce returns a listing that is known only if it is complete, and of the account that holds the machines.
 func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Listing, error) {
 	p, err := t.Providers.Provider(name)
 	if err != nil {
@@ -208,6 +211,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Li
 	_, isGrouped := p.(provider.FirewallGroups)
 	l := Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped, Instances: map[string]provider.Instance{}}
 	unknown := Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
+	account, unidentified := provider.AccountOf(ctx, p)
 	for instance, err := range p.List(ctx) {
 		if err != nil {
 			return unknown, err
@@ -218,6 +222,12 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Li
 	}
 	// A provider may stop at a cancelled context without returning an error.
 	if err := ctx.Err(); err != nil {
+		return unknown, err
+	}
+	if again, err := provider.AccountOf(ctx, p); unidentified == nil && again != account {
+		unidentified = cmp.Or(err, errors.New("the credentials changed during the list"))
+	}
+	if err := (caller{Loop: t.Loop}).checkListing(ctx, name, l, account, unidentified); err != nil {
 		return unknown, err
 	}
 	l.Known = true

@@ -22,7 +22,7 @@ const resolveTimeout = time.Minute
 func (c caller) begin(ctx context.Context, a Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	p, err := c.Providers.Provider(a.Provider)
+	p, err := c.provider(ctx, a.Provider)
 	if err != nil {
 		return result{err: err}
 	}
@@ -33,7 +33,7 @@ func (c caller) begin(ctx context.Context, a Action) result {
 		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
 	}
 	c.Hook("begin.before")
-	offer, err := c.market.offer(ctx, p, s.Provider(a.Provider), wishOf(s, pool, m))
+	offer, err := c.pinnedOffer(ctx, p, s, pool, m)
 	if err == nil {
 		offer, err = inDiskZone(ctx, p, m, offer)
 	}

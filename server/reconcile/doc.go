@@ -15,7 +15,7 @@
 //     once the holder is gone: absent from a complete list that started after the last possible launch.
 //   - Another choice is tried only after a definite refusal, and only if nothing shows that the machine exists. Duplicates that
 //     arise anyway are pruned to one recorded instance before the machine is ready.
-//   - An error, a partial list or an unreachable owner means unknown, and the loop does not act on what is unknown.
+//   - An error, a partial list, another account or an unreachable owner means unknown, and the loop does not act on what is unknown.
 //   - Repairs and rollouts together stay within maxUnavailable, and extra machines within maxSurge. Machines that the provider will
 //     reclaim always get heirs, at least one at a time.
 //   - A reboot is committed first, then requested until its deadline. No boot is ended twice, and one machine of a pool reboots at

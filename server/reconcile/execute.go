@@ -137,7 +137,7 @@ func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
 
 // prepare finds the provider and waits for a quorum to confirm the leadership.
 func (c caller) prepare(ctx context.Context, a Action) (provider.Provider, error) {
-	p, err := c.Providers.Provider(a.Provider)
+	p, err := c.provider(ctx, a.Provider)
 	if err != nil {
 		return nil, err
 	}

@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -29,6 +31,8 @@ type EnsuredFirewall struct {
 	UID        string
 	Generation uint64
 	At         time.Time
+	// firewall is what was set up, and previous what this leader had set up before. Either may be nil.
+	firewall, previous *provider.Firewall
 }
 
 // Groups is one list of a provider's firewall groups.
@@ -61,7 +65,7 @@ func (p *planner) planFirewalls() {
 		}
 		p.add(Action{
 			Op: EnsureFirewall, Pool: name, Provider: providerName, Generation: generation, Firewall: &f,
-			Ensured: &EnsuredFirewall{Hash: hash, UID: uid, Generation: generation},
+			Ensured: &EnsuredFirewall{Hash: hash, UID: uid, Generation: generation, firewall: &f, previous: done.firewall},
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
@@ -181,14 +185,40 @@ func (c caller) ensureFirewall(ctx context.Context, a Action) result {
 		return result{err: errs.New(errs.Canceled, "the pool has changed: %w", context.Canceled)}
 	}
 	c.Hook("ensure firewall.before")
-	err = groups.EnsureFirewall(ctx, *a.Firewall)
+	plan, err := groups.PlanFirewall(ctx, *a.Firewall)
+	if err == nil {
+		err = groups.EnsureFirewall(ctx, *a.Firewall)
+	}
 	c.Hook("ensure firewall.called")
 	if err != nil && ctx.Err() == nil {
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "FirewallFailed", Warning: true, Pool: a.Pool, Message: kindName(err) + ": the firewall group of pool " + a.Pool + ": " + err.Error(),
 		}}
 	}
+	if undone := manualChanges(plan, a.Ensured.previous); err == nil && undone != "" {
+		err = c.propose(ctx, eventCommand(&provisionrv1.Event{
+			Reason: "FirewallRepaired", Warning: true, Pool: a.Pool,
+			Message: "the firewall group of pool " + a.Pool + " differed from the manifest: " + undone,
+		}))
+	}
 	return result{err: err}
+}
+
+// manualChanges describes the part of a plan that the step from the previous firewall does not explain, or returns "". A new leader knows
+// no previous one, and reports every removal.
+func manualChanges(plan provider.FirewallPlan, previous *provider.Firewall) string {
+	var undone []string
+	for _, rule := range plan.Remove {
+		if previous == nil || !previous.Has(rule) {
+			undone = append(undone, fmt.Sprintf("removed %q", rule))
+		}
+	}
+	for _, rule := range plan.Add {
+		if previous != nil && previous.Has(rule) {
+			undone = append(undone, fmt.Sprintf("restored %q", rule))
+		}
+	}
+	return strings.Join(undone, ", ")
 }
 
 // deleteFirewall deletes a group, unless its pool has been recreated.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -26,11 +27,14 @@ const (
 
 // market caches the providers' offers for one leader term. It is safe for concurrent use.
 type market struct {
-	mu sync.Mutex
-	// offers by pool; cooling by coolKey.
-	offers  map[string]*quote
+	mu     sync.Mutex
+	offers map[offerKey]*quote
+	// cooling is keyed by coolKey.
 	cooling map[string]refusal
 }
+
+// offerKey keeps the offer for a pinned image apart from that for the selector, because one launch may need both.
+type offerKey struct{ pool, image string }
 
 // refusal records why a choice is unavailable, and until when it is skipped.
 type refusal struct {
@@ -50,18 +54,19 @@ type quote struct {
 }
 
 func newMarket() *market {
-	return &market{offers: map[string]*quote{}, cooling: map[string]refusal{}}
+	return &market{offers: map[offerKey]*quote{}, cooling: map[string]refusal{}}
 }
 
 // offer returns a provider's offer. Equal requests for the same pool and provider share one call.
 func (k *market) offer(ctx context.Context, p provider.Provider, from *provisionrv1.Provider, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	meta := from.GetMetadata()
 	account := fmt.Sprintf("%s/%s/%d", meta.GetName(), meta.GetUid(), meta.GetGeneration())
+	key := offerKey{wish.GetPool(), wish.GetImage().GetId()}
 	k.mu.Lock()
-	q := k.offers[wish.GetPool()]
+	q := k.offers[key]
 	if q == nil || q.from != account || !q.answers(wish) {
 		q = &quote{from: account, wish: wish, done: make(chan struct{})}
-		k.offers[wish.GetPool()] = q
+		k.offers[key] = q
 		k.mu.Unlock()
 		q.offer, q.err = p.Resolve(ctx, proto.CloneOf(wish))
 		if q.err == nil && len(q.offer.GetChoices()) == 0 {
@@ -98,11 +103,11 @@ func (q *quote) answers(wish *provisionrv1.Wish) bool {
 	}
 }
 
-// forget drops the offer for a pool.
+// forget drops the offers for a pool.
 func (k *market) forget(pool string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.offers, pool)
+	maps.DeleteFunc(k.offers, func(key offerKey, _ *quote) bool { return key.pool == pool })
 }
 
 // reopen forgets what a provider has refused.
@@ -110,14 +115,14 @@ func (k *market) reopen(providerName string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	deleteIf(k.cooling, func(key string) bool { return strings.HasPrefix(key, providerName+"/") })
-	deleteIf(k.offers, func(pool string) bool { return strings.HasPrefix(k.offers[pool].from, providerName+"/") })
+	maps.DeleteFunc(k.offers, func(_ offerKey, q *quote) bool { return strings.HasPrefix(q.from, providerName+"/") })
 }
 
 // prune drops the offers of deleted pools and expired refusals.
 func (k *market) prune(deleted func(pool string) bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	deleteIf(k.offers, deleted)
+	maps.DeleteFunc(k.offers, func(key offerKey, _ *quote) bool { return deleted(key.pool) })
 	now := time.Now()
 	deleteIf(k.cooling, func(key string) bool { return !k.cooling[key].until.After(now) })
 }

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -32,7 +34,7 @@ func (p *planner) providerOutage(name string) string {
 	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
 		return fmt.Sprintf("only server %s could reach it, which is no longer a member", owner)
 	}
-	if why := p.Unauthorized[name]; why != "" {
+	if why := cmp.Or(state.AccountFault(p.Snapshot.Provider(name)), p.Unauthorized[name]); why != "" {
 		return why
 	}
 	u, failing := p.Unanswered[name]

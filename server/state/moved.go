@@ -3,6 +3,7 @@ package state
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -54,4 +55,64 @@ func MachinesAt(s *Snapshot, provider string) (n int) {
 		}
 	}
 	return n
+}
+
+// LevelAccounts is the feature level from which a provider's account is recorded.
+const LevelAccounts = 6
+
+// SameSettings reports whether two versions of a provider have the same kind and settings of that kind. If not, it may reach another
+// account.
+func SameSettings(before, after *provisionrv1.Provider) bool {
+	return proto.Equal(&provisionrv1.ProviderSpec{Type: before.GetSpec().GetType()}, &provisionrv1.ProviderSpec{Type: after.GetSpec().GetType()})
+}
+
+// FindsMachines reports whether a listing has most of a provider's launched machines. That shows it to be of their account under any
+// name, for example after an endpoint has been renamed.
+func FindsMachines[T any](s *Snapshot, provider string, listed map[string]T) bool {
+	launched, found := 0, 0
+	for m := range s.Machines() {
+		if m.GetSpec().GetProvider() != provider || m.GetStatus().GetProviderId() == "" || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
+			continue
+		}
+		launched++
+		if _, ok := listed[m.GetMetadata().GetName()]; ok {
+			found++
+		}
+	}
+	return 2*found > launched
+}
+
+// StatusAfter returns a provider's status after the leader has listed an account. An account is recorded only with machines in it, so
+// credentials can be corrected freely until the first launch.
+func StatusAfter(p *provisionrv1.Provider, reached string, hasMachines bool) *provisionrv1.ProviderStatus {
+	switch recorded := p.GetStatus().GetAccount(); {
+	case hasMachines, reached == recorded:
+		return &provisionrv1.ProviderStatus{Account: reached}
+	case recorded == "":
+		return nil
+	default:
+		return &provisionrv1.ProviderStatus{Account: recorded, OtherAccount: reached}
+	}
+}
+
+// WrongAccount returns an error if reached is not the provider's recorded account. It returns nil if either is empty.
+func WrongAccount(p *provisionrv1.Provider, reached string) error {
+	if recorded := p.GetStatus().GetAccount(); recorded == "" || reached == "" || reached == recorded {
+		return nil
+	}
+	return wrongAccount(p, reached)
+}
+
+// AccountFault says that the leader reaches another account than the provider's, and what mends that. Otherwise it returns "".
+func AccountFault(p *provisionrv1.Provider) string {
+	if other := p.GetStatus().GetOtherAccount(); other != "" {
+		return Sentence(wrongAccount(p, other))
+	}
+	return ""
+}
+
+func wrongAccount(p *provisionrv1.Provider, reached string) *errs.Error {
+	name, recorded := p.GetMetadata().GetName(), p.GetStatus().GetAccount()
+	return errs.New(errs.Conflict, "provider %s reaches account %s instead of %s, so it launches and deletes nothing", name, reached, recorded).
+		WithHint("restore its settings and the servers' credentials, or give up the old account with `provisionr provider lost %s`", name)
 }

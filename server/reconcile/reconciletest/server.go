@@ -199,6 +199,10 @@ func (m mortal) Prune(ctx context.Context, machineID, keep string) error {
 	return m.Provider.Prune(ctx, machineID, keep)
 }
 
+func (m mortal) Account(ctx context.Context) (string, error) {
+	return provider.AccountOf(ctx, m.Provider)
+}
+
 func (m mortal) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
 	return provider.KeptDisks(ctx, m.Provider, slot)
 }

@@ -20,7 +20,7 @@ func newAuditCloud(o *options) *cobra.Command {
 	var f output
 	cmd := &cobra.Command{
 		Use:   "cloud [PROVIDER...]",
-		Short: "Find orphaned and missing instances",
+		Short: "Find orphaned and missing instances, and altered firewall groups",
 		Long: `Compare the instances that carry this cluster's tag with the cluster's machine records.
 
   matched    the instance has a record
@@ -28,8 +28,9 @@ func newAuditCloud(o *options) *cobra.Command {
   orphan     the instance has no record; it will be deleted after a grace period
   missing    the record has no instance; the machine will be replaced
   kept       a disk that is kept for its slot's next machine
+  altered    a firewall group has an extra rule or lacks one; it will be corrected within ten minutes
 
-The exit code is 1 if anything is orphaned or missing, or if a provider's listing is incomplete.`,
+The exit code is 1 if anything is orphaned, missing or altered, or if a provider's listing is incomplete.`,
 		ValidArgsFunction: o.completeNames(resourceOf("providers")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			return runAudit(ctx, c, o.streams, f, args)
@@ -71,8 +72,11 @@ func runAudit(ctx context.Context, c *client, s Streams, f output, names []strin
 	}
 	if f.format == "table" && len(v.items) > 0 {
 		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n", counts["matched"], counts["expected"], counts["missing"], counted(counts["orphan"], "orphan"))
+		if n := counts["altered"]; n > 0 {
+			fmt.Fprintf(s.Out, "%s altered\n", counted(n, "firewall rule"))
+		}
 	}
-	if counts["orphan"]+counts["missing"] > 0 {
+	if counts["orphan"]+counts["missing"]+counts["altered"] > 0 {
 		return exitError
 	}
 	return nil
@@ -87,7 +91,7 @@ func auditView() view {
 			switch e.GetVerdict() {
 			case "matched":
 				verdict.style = green
-			case "orphan", "missing":
+			case "orphan", "missing", "altered":
 				verdict.style = red
 			}
 			phase := cell{"-", plain}

@@ -35,9 +35,10 @@ func (k deletion) manifestKind() string {
 }
 
 func newDelete(o *options) *cobra.Command {
+	var abandon bool
 	infra := func(kind string) func(ctx context.Context, c *client, name string) error {
 		return func(ctx context.Context, c *client, name string) error {
-			_, err := c.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: kind, Name: name, RequestId: requestID()})
+			_, err := c.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: kind, Name: name, RequestId: requestID(), Abandon: abandon})
 			return err
 		}
 	}
@@ -52,7 +53,7 @@ func newDelete(o *options) *cobra.Command {
 		}},
 		{"zone", "Delete a zone that no pool uses", "delete zone %s?", infra("zones")},
 		{"network", "Delete a network that no pool uses", "delete network %s?", infra("networks")},
-		{"provider", "Delete a provider that nothing uses", "delete provider %s?", infra("providers")},
+		{"provider", "Delete a provider that nothing uses, with its firewall groups", "delete provider %s?", infra("providers")},
 		{"disk", "Delete a kept disk (list them with provisionr audit cloud)", "permanently delete disk %s and its data?", infra("disks")},
 		{"user", "Delete a user", "delete user %s?", func(ctx context.Context, c *client, name string) error {
 			_, err := c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: name})
@@ -76,6 +77,9 @@ func newDelete(o *options) *cobra.Command {
 		sub.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
 		if k.manifestKind() != "" {
 			f.text.register(sub)
+		}
+		if k.kind == "provider" {
+			sub.Flags().BoolVar(&abandon, "abandon", false, "delete it even if it does not answer, or instances or kept disks remain")
 		}
 		if k.kind == "pool" {
 			sub.Flags().BoolVar(&f.wait, "wait", false, "wait until the last machine is gone")

@@ -144,7 +144,7 @@ func (f *fake) changes(objects []*provisionrv1.Object) []*provisionrv1.Change {
 		c.Fields = spec.Diff(before, after)
 		switch {
 		case before != nil && len(c.Fields) == 0:
-			c.Action = "none"
+			c.Action, c.Provider = "none", nil
 		case before == nil:
 			for i := range o.GetPool().GetSpec().GetSize() {
 				c.Machines = append(c.Machines, fmt.Sprintf("create %s-%d", c.Name, i+1))

@@ -45,7 +45,7 @@ func (p planText) changes(w io.Writer, changes []*provisionrv1.Change) {
 	for _, c := range changes {
 		sign, style := signOf(c.Action)
 		counts[c.Action]++
-		if c.Action == "none" && len(c.Machines) == 0 {
+		if c.Action == "none" && len(c.Machines)+len(c.Outlook)+len(c.Provider)+len(c.Warnings) == 0 {
 			continue
 		}
 		fmt.Fprintln(w, style.paint(fmt.Sprintf("%s %s %s: %s", sign, strings.ToLower(c.Kind), c.Name, c.Action), colours(w)))

@@ -121,13 +121,17 @@ func getProviders(ctx context.Context, c *client, _ string, _ bool) ([]proto.Mes
 
 func providerView() view {
 	return view{kind: "provider", name: namedBy[*provisionrv1.Provider], wide: 4,
-		header: []string{"NAME", "KIND", "REGION", "OWNER", "CALLS/S"},
+		header: []string{"NAME", "KIND", "REGION", "OWNER", "CALLS/S", "ACCOUNT"},
 		row: rowOf(func(p *provisionrv1.Provider) []any {
 			calls := "-"
 			if n := p.GetSpec().GetCallsPerSecond(); n > 0 {
 				calls = strconv.FormatFloat(n, 'g', -1, 64)
 			}
-			return []any{p.GetMetadata().GetName(), orDash(spec.ProviderKind(p)), orDash(spec.Region(p)), orDash(spec.Owner(p)), calls}
+			account := cell{cmp.Or(p.GetStatus().GetAccount(), "-"), plain}
+			if other := p.GetStatus().GetOtherAccount(); other != "" {
+				account = cell{p.GetStatus().GetAccount() + ", but reaches " + other, red}
+			}
+			return []any{p.GetMetadata().GetName(), orDash(spec.ProviderKind(p)), orDash(spec.Region(p)), orDash(spec.Owner(p)), calls, account}
 		})}
 }
 

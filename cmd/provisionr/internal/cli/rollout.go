@@ -13,7 +13,8 @@ import (
 
 func newRollout(o *options) *cobra.Command {
 	c := group("rollout", "Inspect and control rollouts",
-		newRolloutStatus(o), newRolloutPause(o), newRolloutResume(o), newRolloutAbort(o), newRolloutUndo(o), newRolloutHistory(o))
+		newRolloutStatus(o), newRolloutPause(o), newRolloutResume(o), newRolloutAbort(o), newRolloutUndo(o), newRolloutHistory(o),
+		newRolloutImage(o))
 	c.Long = `Inspect and control rollouts.
 
 A change reaches a pool in waves: by default one machine first, then the rest once it is proven.
@@ -97,5 +98,19 @@ Machines that already have the change keep it. Use "rollout undo" to revert them
 			return c.Rollouts.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: pool, Reason: reason, RequestId: requestID()})
 		})
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
+	return cmd
+}
+
+func newRolloutImage(o *options) *cobra.Command {
+	var id string
+	cmd := o.newSteerCommand("image POOL", "Give a pool's new machines the newest image",
+		`Give a pool's new machines the image that its selector resolves to now.
+
+A pool keeps the image of its first machine when the vendor publishes another. This command replaces
+no machine. Try the image with "machine replace", and go back with --id.`, nil,
+		func(ctx context.Context, c *client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
+			return c.Rollouts.AdoptImage(ctx, &provisionrv1.AdoptImageRequest{Pool: pool, Id: id, RequestId: requestID()})
+		})
+	cmd.Flags().StringVar(&id, "id", "", "the ID of the image to use instead of the newest")
 	return cmd
 }

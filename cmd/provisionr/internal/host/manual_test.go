@@ -62,7 +62,23 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.run("", "wait", "machine", id, "--for", "deleted")
 	s.run("", "delete", "pool", "web", "--yes", "--wait")
 	disk := s.eventually(`lab/\S+`, s.doc("providers.md: audit cloud"))
+	s.run("", "delete", "network", "lab", "--yes")
+	s.eventually(`would abandon the kept disks `+disk, s.doc("providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`is being deleted`, s.doc("providers.md: delete disk", "PROVIDER/ID", disk), "--yes")
+	s.eventually(`is being deleted`, s.doc("providers.md: delete provider", "NAME", "lab"), "--yes")
+}
+
+func TestDocsPinnedImage(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.shows("get machines", `(?i)web-1 .*booting`)
+	s.expect(`ACCOUNT`, s.doc("providers.md: get providers -o wide"))
+	adopt := s.doc("providers.md: rollout image", "POOL", "web")
+	s.expect(`get image debian-12-amd64 already`, adopt)
+	s.expect(`get image debian-11-amd64, and none is replaced; to go back: .* --id debian-12-amd64`, adopt, "--id", "debian-11-amd64")
+	s.write("pool.yaml", []byte(poolOnS1))
+	s.expect(`there is a newer image, debian-12-amd64`, "provisionr plan -f pool.yaml")
 }
 
 func TestDocsCredentials(t *testing.T) {

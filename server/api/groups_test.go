@@ -1,0 +1,114 @@
+package api
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/reconcile"
+)
+
+// withGroups returns a cluster whose provider amazon is a simulated cloud, with the pools and their firewall groups.
+func withGroups(t *testing.T, pools ...*provisionrv1.Object) (*cluster, *sim.Cloud) {
+	c, cloud := newCluster(t), &sim.Cloud{}
+	c.cloud("amazon", nil)
+	p := cloud.Provider(c.id)
+	c.clouds.all = p
+	for _, o := range pools {
+		spec.Default(o)
+		c.commit(o)
+	}
+	s := c.store.Read()
+	for pool := range s.Pools() {
+		c.ok(p.EnsureFirewall(t.Context(), reconcile.FirewallOf(s, pool, s.NetworkOf(pool))))
+	}
+	return c, cloud
+}
+
+func (c *cluster) changes(objects ...*provisionrv1.Object) []*provisionrv1.Change {
+	c.t.Helper()
+	r, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Plan(c.t.Context(), &provisionrv1.PlanRequest{Objects: objects})
+	c.ok(err)
+	return r.Changes
+}
+
+func admitting(name, port, from string) *provisionrv1.Object {
+	o := poolAt(name, 1, "amazon")
+	o.GetPool().Spec.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "service", Ports: []string{port}, From: []string{from}}}}
+	return o
+}
+
+// containing returns the lines that contain a text.
+func containing(lines []string, text string) []string {
+	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !strings.Contains(line, text) })
+}
+
+var remoteDesktop = provider.FirewallRule{Protocol: "tcp", First: 3389, Last: 3389, From: netip.MustParsePrefix("0.0.0.0/0")}
+
+func TestHandMadeRuleShowsInPlanAndAudit(t *testing.T) {
+	c, cloud := withGroups(t, admitting("web", "80", "10.0.0.0/8"))
+	if got := c.changes(admitting("web", "80", "10.0.0.0/8"))[0]; len(got.Provider)+len(got.Warnings) > 0 {
+		t.Errorf("a group that matches is planned as %v", got)
+	}
+	cloud.AddRule(c.id, "web", remoteDesktop)
+
+	same := c.changes(admitting("web", "80", "10.0.0.0/8"))[0]
+	if want := []string{"firewall: - allow tcp 3389 from 0.0.0.0/0"}; !slices.Equal(same.Provider, want) || len(same.Warnings) != 1 || len(same.Losses) > 0 {
+		t.Errorf("the unchanged pool is planned as %v, want %q and a warning", same, want)
+	}
+
+	changed := c.changes(admitting("web", "81", "10.0.0.0/8"))[0]
+	want := []string{"firewall: - allow tcp 80 from 10.0.0.0/8", "firewall: - allow tcp 3389 from 0.0.0.0/0"}
+	if diff := cmp.Diff(want, containing(changed.Provider, "firewall: -")); diff != "" {
+		t.Errorf("removals (-want +got):\n%s", diff)
+	}
+	want = []string{`"allow tcp 3389 from 0.0.0.0/0" is removed from its firewall group at amazon; no manifest had that rule`}
+	if diff := cmp.Diff(want, containing(changed.Losses, "firewall group")); diff != "" {
+		t.Errorf("losses (-want +got):\n%s", diff)
+	}
+
+	r, err := provisionrv1.NewInfraServiceClient(c.as(viewer)).AuditProvider(t.Context(), &provisionrv1.AuditProviderRequest{Name: "amazon"})
+	c.ok(err)
+	entry := &provisionrv1.AuditEntry{ProviderId: "firewall/web", State: "extra: allow tcp 3389 from 0.0.0.0/0", Verdict: "altered"}
+	if len(r.Entries) != 1 || !proto.Equal(r.Entries[0], entry) {
+		t.Errorf("the audit has %v, want %v", r.Entries, entry)
+	}
+}
+
+func TestGroupsArePlannedFromTheStateAfter(t *testing.T) {
+	withRole := func(name string) *provisionrv1.Object {
+		o := poolAt(name, 1, "amazon")
+		o.GetPool().Spec.Roles = []string{"client"}
+		return o
+	}
+	c, cloud := withGroups(t, withRole("old"), admitting("db", "5432", "role:client"))
+	cloud.AddRule(c.id, "db", remoteDesktop)
+	const rule = "firewall: + allow tcp 5432 from pool app"
+	for name, tt := range map[string]struct {
+		db   *provisionrv1.Object
+		want string
+	}{
+		"new beside it":       {admitting("db2", "5432", "role:client"), rule},
+		"unchanged beside it": {admitting("db", "5432", "role:client"), rule},
+		"not in the manifest": {nil, "pool db: " + rule},
+	} {
+		objects := []*provisionrv1.Object{withRole("app")}
+		if tt.db != nil {
+			objects = append(objects, tt.db)
+		}
+		if got := c.changes(objects...)[len(objects)-1]; !slices.Contains(got.Provider, tt.want) {
+			t.Errorf("%s: got %q, want %q", name, got.Provider, tt.want)
+		}
+	}
+	if got := c.changes(withRole("app"))[0].Losses; len(containing(got, `pool db: "allow tcp 3389`)) != 1 {
+		t.Errorf("losses %q, want the rule that db's group loses", got)
+	}
+}

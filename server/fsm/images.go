@@ -1,0 +1,50 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxImages bounds the selectors whose image a pool remembers, for rollouts and their undoing. The oldest is dropped.
+const maxImages = 8
+
+// pinImage stores the image of one selector. It changes no generation, so no machine is replaced.
+func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
+	name, image := c.GetPool(), c.GetImage()
+	if a.Pool(name) == nil {
+		return notFound("pool", name)
+	}
+	pool := proto.CloneOf(a.Pool(name))
+	var present *provisionrv1.PinnedImage
+	if i := state.StoredImage(pool, image.GetSelector()); i >= 0 {
+		present, pool.Images[i] = pool.Images[i], image
+	} else {
+		pool.Images = append(pool.Images[max(0, len(pool.Images)+1-maxImages):], image)
+	}
+	same := present.GetId() == image.GetId()
+	switch {
+	case proto.Equal(present, image):
+		return nil
+	case present != nil && !same && present.GetId() != c.GetReplaces():
+		return errs.New(errs.Conflict, "pool %s has just pinned image %s", name, present.GetId()).WithHint("repeat the request if you still want it")
+	}
+	pool.Metadata.Version = a.version
+	a.Put(pool)
+	change := fmt.Sprintf("new machines get image %s instead of %s", state.Named(image.GetName(), image.GetId()), c.GetReplaces())
+	switch {
+	case image.GetNewerId() != "" && image.GetNewerId() != present.GetNewerId():
+		a.event("NewerImage", state.NewerImage(name, image), false, name, nil)
+	case same, c.GetReplaces() == "", c.GetReplaces() == image.GetId():
+	case c.GetGone() != "":
+		a.event("ImageGone", change+", which can no longer be used: "+c.GetGone(), true, name, nil)
+	default:
+		a.event("ImageAdopted", change, false, name, nil)
+	}
+	return nil
+}

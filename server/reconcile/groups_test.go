@@ -1,0 +1,41 @@
+package reconcile_test
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestRemovalOfAHandMadeRuleIsAnEvent(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		opens := func(ports string) func(*provisionrv1.PoolSpec) {
+			return func(s *provisionrv1.PoolSpec) {
+				s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "http", Ports: []string{ports}, From: []string{"any"}}}}
+			}
+		}
+		w.Start(ctx, nil)
+		w.Pool("web", 1, opens("80"))
+		w.Until("it is ready", w.Ready("web", 1))
+		w.cloud.AddRule(reconciletest.ClusterID, "web", provider.FirewallRule{Protocol: "tcp", First: 3389, Last: 3389, From: netip.MustParsePrefix("0.0.0.0/0")})
+		// The rule that the manifest drops is no news.
+		w.Pool("web", 1, opens("8080"))
+		w.Until("there is an event", func(*state.Snapshot) bool { return w.events("FirewallRepaired") > 0 })
+		time.Sleep(time.Hour)
+		var got []string
+		for e := range w.Read().Events(0) {
+			if e.GetReason() == "FirewallRepaired" {
+				got = append(got, e.GetMessage())
+			}
+		}
+		if want := []string{`the firewall group of pool web differed from the manifest: removed "allow tcp 3389 from 0.0.0.0/0"`}; !slices.Equal(got, want) {
+			t.Errorf("events %q, want %q", got, want)
+		}
+	})
+}

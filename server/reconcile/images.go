@@ -1,0 +1,98 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// The time until a leader first looks for newer images, and between two looks.
+const firstImageCheck, imageInterval = time.Minute, time.Hour
+
+// pinnedOffer returns the offer for a machine, with its pool's pinned image. It pins the newest image if the pool has none, or if its
+// own can no longer be used.
+func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
+	from, wish := s.Provider(m.GetSpec().GetProvider()), wishOf(s, pool, m)
+	selector := s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec())
+	pinned := s.PinnedImage(pool, selector)
+	if pinned != nil {
+		if offer, err := c.market.offer(ctx, p, from, provider.WithImage(wish, pinned.GetId())); provider.KindOf(err) != provider.Invalid {
+			return offer, err
+		}
+	}
+	offer, err := c.market.offer(ctx, p, from, wish)
+	newest := state.ImageOf(selector, offer.GetChoices()...)
+	if err != nil || newest.GetId() == pinned.GetId() {
+		return offer, err
+	}
+	pin := &raftlogv1.PinImage{Pool: wish.GetPool(), Image: newest, Replaces: pinned.GetId()}
+	if pinned != nil {
+		// The refusal may be a cached one whose cause has been mended. Only a fresh one shows that the image is at fault.
+		again, err := p.Resolve(ctx, provider.WithImage(wish, pinned.GetId()))
+		if provider.KindOf(err) != provider.Invalid {
+			return again, err
+		}
+		pin.Gone = err.Error()
+	}
+	return offer, c.pin(ctx, pin)
+}
+
+func (c caller) pin(ctx context.Context, pin *raftlogv1.PinImage) error {
+	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_PinImage{PinImage: pin}})
+}
+
+// watchImages looks for newer images for a provider's pools, one pool at a time, until ctx ends.
+func (t *term) watchImages(ctx context.Context, name string) {
+	for wait := firstImageCheck; ; wait = imageInterval {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		for pool := range t.Store.Read().Pools() {
+			if state.ProviderName(pool) != name {
+				continue
+			}
+			if err := (caller{Loop: t.Loop}).checkImage(ctx, pool.GetMetadata().GetName()); err != nil && ctx.Err() == nil {
+				t.Logger.Warn("cannot look for a newer image", "pool", pool.GetMetadata().GetName(), "error", err)
+			}
+		}
+	}
+}
+
+// checkImage stores whether a pool's selector has moved on. It also stores the pinned image of a pool that predates pinning.
+func (c caller) checkImage(ctx context.Context, name string) error {
+	s := c.Store.Read()
+	pool := s.Pool(name)
+	selector := s.SelectorOf(state.ProviderName(pool), pool.GetSpec())
+	pinned := s.PinnedImage(pool, selector)
+	if pinned == nil {
+		return nil
+	}
+	pin := &raftlogv1.PinImage{Pool: name, Image: pinned, Replaces: pinned.GetId()}
+	if state.StoredImage(pool, selector) < 0 {
+		if err := c.pin(ctx, pin); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	p, err := c.provider(ctx, selector.GetProvider())
+	if err != nil {
+		return err
+	}
+	offer, err := p.Resolve(ctx, s.WishOf(pool, s.NetworkOf(pool)))
+	if err != nil {
+		return err
+	}
+	if pin.Image = state.WithNewest(pinned, state.ImageOf(selector, offer.GetChoices()...)); proto.Equal(pin.Image, pinned) {
+		return nil
+	}
+	return c.pin(ctx, pin)
+}
