@@ -305,3 +305,9 @@ func result(name string, value float64, unit string, goal float64) {
 	}
 	fmt.Printf("RESULT %s %.3f %s goal %g %s\n", name, value, unit, goal, verdict)
 }
+
+// drainQuickly gives the default zone a TTL of one second, which is how long a leaving machine then waits for its clients.
+func (d *dev) drainQuickly() {
+	const zone = "apiVersion: provisionr/v1\nkind: Zone\nmetadata: {name: default}\nspec: {domain: %s, ttl: 1}\n"
+	d.pv("apply", "-f", d.manifest(fmt.Sprintf(zone, d.settings()["DOMAIN"])), "--yes")
+}

@@ -74,6 +74,7 @@ func (d *dev) killedInBoot(t *testing.T) {
 
 // killedInApply kills the server again and again while machines are made and deleted: none is leaked, none doubled.
 func (d *dev) killedInApply(t *testing.T) {
+	d.drainQuickly()
 	for round, phase := range []string{"pending", "launching", "booting", "joining"} {
 		size := 2 + round%2
 		d.pv("scale", "plain", strconv.Itoa(5-size))

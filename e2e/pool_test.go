@@ -98,6 +98,7 @@ func (d *dev) life(t *testing.T) {
 	t.Run("a killed machine is replaced under its name", func(t *testing.T) { d.replaced(t, "web", "web-2", 3) })
 	t.Run("a killed server finds its machines again", func(t *testing.T) { d.adopted(t, "web", 3) })
 	t.Run("shrink", func(t *testing.T) {
+		d.drainQuickly()
 		d.pv("scale", "web", "1")
 		d.waitReady("web", 1)
 		if _, ok := d.bySlot("web")["web-1"]; !ok {

@@ -42,6 +42,7 @@ func (w *world) boot(ctx context.Context, instance sim.Machine) error {
 	}
 	w.machines[id] = m
 	defer delete(w.machines, id)
+	go m.obeyRestarts(ctx)
 	err := simulated.Run(ctx, simulated.Machine{
 		UserData: instance.UserData, Version: "simulated", Supervise: m.supervise, Logger: w.log.With("at", instance.Request.GetSlot(), "machine", id),
 	})
@@ -49,6 +50,22 @@ func (w *world) boot(ctx context.Context, instance sim.Machine) error {
 		w.violation("%s was terminated although nothing was wrong with it", instance.Request.GetSlot())
 	}
 	return err
+}
+
+// obeyRestarts ends the agent whenever the provider restarts the machine.
+func (m *machine) obeyRestarts(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.Restarted:
+		}
+		if m.Request.GetPool() == steadyPool {
+			m.violation("%s was restarted although nothing was wrong with it", m.Request.GetSlot())
+		}
+		m.counts["restarts through the provider"]++
+		m.killAgent()
+	}
 }
 
 // supervise restarts the agent as systemd does.

@@ -33,7 +33,7 @@ const (
 	faultsPerStorm  = 25
 	changesPerStorm = 8
 	tasksPerStorm   = 3
-	// longestFault exceeds the time after which a silent machine is replaced.
+	// longestFault exceeds the time after which a stopped machine is replaced.
 	longestFault = 12 * time.Minute
 	// patience is how long convergence may take after the last repair.
 	patience = 90 * time.Minute

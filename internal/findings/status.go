@@ -29,6 +29,14 @@ func Line(f *provisionrv1.Failure) string {
 	return f.GetSubject() + ": " + f.GetCause()
 }
 
+// Countdown returns what a table adds to a failure's line: what happens next, if that can cost the machine. It begins with "; ".
+func Countdown(f *provisionrv1.Failure) string {
+	if f.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_SILENT || f.GetNext() == "" {
+		return ""
+	}
+	return "; " + f.GetNext()
+}
+
 // OnSlot pairs a failure with its slot. It returns nil if there is no failure.
 func OnSlot(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
 	if f == nil {
@@ -87,7 +95,7 @@ func Leaves(m *provisionrv1.Machine) bool {
 }
 
 // StillServes explains MachineStatus.still_serves.
-const StillServes = "it stays in the shared names, because nothing shows that it has stopped serving"
+const StillServes = "it stays in the shared names"
 
 // Ready counts a pool's machines that are ready, whichever generation they run.
 func Ready(s *provisionrv1.PoolStatus) uint32 {

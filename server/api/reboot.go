@@ -30,7 +30,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	// A dead or unreachable machine cannot receive the request, and the grace period of a reboot must not delay its repair.
 	if connected, complete := s.Agents.Connected(); complete && !connected[m.GetMetadata().GetName()] {
 		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
-			WithHint("its pool replaces it if it stays unreachable; `provisionr delete machine %s` replaces it now", slot)
+			WithHint("`provisionr why %s` shows how to get in, and when its provider restarts it", slot)
 	}
 	reason := cmp.Or(req.Reason, recordedReason(ctx, ""))
 	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), s.RebootTimeout

@@ -63,7 +63,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	e := explainer{RolloutStatus: out, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
-			e.serves, out.Failure = slot.Serving, cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
+			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
 			break
 		}
 	}
@@ -152,9 +152,8 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 type explainer struct {
 	*provisionrv1.RolloutStatus
 	pool *provisionrv1.Pool
-	// broken is the machine that fails worst, or nil. serves is set if clients still use it.
+	// broken is the machine that fails worst, or nil.
 	broken *provisionrv1.RolloutMachine
-	serves bool
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
 	// history summarizes the events about this pool; all summarizes those about all pools.
@@ -220,7 +219,9 @@ func (e *explainer) explain() {
 		e.is(rolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
 		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
-		if !e.serves {
+		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
+			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), e.following(waiting+held))
+		} else {
 			e.remedy("replaces the machine; its data is lost, except on kept disks", "provisionr machine replace %s", broken.GetMachine())
 		}
 	case awaitsApproval(e.pool, e.RolloutStatus):

@@ -35,7 +35,7 @@ const (
 type Notice struct {
 	Cluster, Pool string
 	Generation    uint64
-	// State is halted or waiting.
+	// State is halted or waiting for a rollout, and silent for machines.
 	State  string
 	Reason string
 	// Next says what happens by itself; Remedies are commands with their effects.
@@ -51,7 +51,11 @@ func (n Notice) Text() string {
 		return n.Cluster + ": " + strings.TrimSpace(n.Message) + "\n"
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: generation %d of pool %s is %s: %s\n", n.Cluster, n.Generation, n.Pool, n.State, n.Reason)
+	if n.State == silent {
+		fmt.Fprintf(&b, "%s: in pool %s, %s\n", n.Cluster, n.Pool, n.Reason)
+	} else {
+		fmt.Fprintf(&b, "%s: generation %d of pool %s is %s: %s\n", n.Cluster, n.Generation, n.Pool, n.State, n.Reason)
+	}
 	if n.Next != "" {
 		fmt.Fprintf(&b, "next: %s\n", n.Next)
 	}
@@ -80,11 +84,15 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Notifier notifies one target of rollouts that need a person.
-type Notifier struct{ config Config }
+// Notifier notifies one target of rollouts and silent machines that need a person.
+type Notifier struct {
+	config Config
+	// told holds the latest notice about silent machines of each pool.
+	told map[string]told
+}
 
 // New makes a Notifier.
-func New(c Config) *Notifier { return &Notifier{c} }
+func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]told{}} }
 
 // Run sends notices until ctx ends. Only the leader may call it.
 func (n *Notifier) Run(ctx context.Context) error {
@@ -96,8 +104,10 @@ func (n *Notifier) Run(ctx context.Context) error {
 				n.notify(ctx, snapshot, r)
 			}
 		}
+		n.notifySilence(ctx, snapshot)
 		select {
 		case <-changed:
+		case <-time.After(quietFor):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -116,36 +126,41 @@ func needsPerson(r *provisionrv1.RolloutStatus) bool {
 
 // notify sends the notice for a rollout, unless that was already done.
 func (n *Notifier) notify(ctx context.Context, snapshot *state.Snapshot, r *provisionrv1.RolloutStatus) {
-	t := n.config.Target
-	message := fmt.Sprintf("%s: generation %d is %s", t, r.GetGeneration(), r.GetState())
-	if notified(snapshot, r, message) {
-		return
+	key := fmt.Sprintf("generation %d is %s", r.GetGeneration(), r.GetState())
+	if !n.notified(snapshot, r.GetPool(), key, r.GetStateSince().AsTime()) {
+		n.send(ctx, snapshot, key, Notice{
+			Pool: r.GetPool(), Generation: r.GetGeneration(), State: r.GetState(), Reason: r.GetReason(), Next: r.GetNext(), Remedies: r.GetRemedies(),
+		})
 	}
-	reason := sent
-	err := deliver(ctx, t, Notice{
-		Cluster: cmp.Or(snapshot.Cluster().GetName(), "provisionr"), Pool: r.GetPool(), Generation: r.GetGeneration(),
-		State: r.GetState(), Reason: r.GetReason(), Next: r.GetNext(), Remedies: r.GetRemedies(),
-	})
+}
+
+// send delivers a notice, and records that in an event under a key.
+func (n *Notifier) send(ctx context.Context, snapshot *state.Snapshot, key string, notice Notice) {
+	t, reason := n.config.Target, sent
+	notice.Cluster = cmp.Or(snapshot.Cluster().GetName(), "provisionr")
+	err := deliver(ctx, t, notice)
 	if ctx.Err() != nil {
 		return
 	}
 	if err != nil {
 		reason = failed
-		n.config.Logger.Warn("cannot send a notification", "target", t.String(), "pool", r.GetPool(), "err", err)
+		n.config.Logger.Warn("cannot send a notification", "target", t.String(), "pool", notice.Pool, "err", err)
 	}
 	err = n.config.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: reason, Message: message, Warning: reason == failed, Pool: r.GetPool()},
+		Event: &provisionrv1.Event{Reason: reason, Message: n.message(key), Warning: reason == failed, Pool: notice.Pool},
 	}}})
 	if err != nil && ctx.Err() == nil {
 		n.config.Logger.Warn("cannot record a notification; it may be sent again", "target", t.String(), "err", err)
 	}
 }
 
-// notified reports whether the notice was sent, or given up, since the rollout entered its state.
-func notified(snapshot *state.Snapshot, r *provisionrv1.RolloutStatus, message string) bool {
+func (n *Notifier) message(key string) string { return n.config.Target.String() + ": " + key }
+
+// notified reports whether the notice with a key was sent, or given up, since a time.
+func (n *Notifier) notified(snapshot *state.Snapshot, pool, key string, since time.Time) bool {
+	message := n.message(key)
 	for e := range snapshot.Events(0) {
-		if e.GetPool() == r.GetPool() && (e.GetReason() == sent || e.GetReason() == failed) && e.GetMessage() == message &&
-			!e.GetTime().AsTime().Before(r.GetStateSince().AsTime()) {
+		if e.GetPool() == pool && (e.GetReason() == sent || e.GetReason() == failed) && e.GetMessage() == message && !e.GetTime().AsTime().Before(since) {
 			return true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -81,6 +82,45 @@ func TestEachStateIsToldOnce(t *testing.T) {
 		to := &target{failing: 100}
 		if events := leads(t, state.New(), to, halted); to.calls != attempts || len(events) != 1 || !strings.HasPrefix(events[0], "NoticeFailed") {
 			t.Errorf("tried %d times: %q", to.calls, events)
+		}
+	})
+}
+
+// inbox keeps the texts that it is sent.
+type inbox struct{ texts []string }
+
+func (*inbox) String() string { return "test" }
+func (i *inbox) Send(_ context.Context, n Notice) error {
+	i.texts = append(i.texts, n.Text())
+	return nil
+}
+
+func TestEachDeadlineOfSilentMachinesIsToldOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, to, since := state.New(), &inbox{}, timestamppb.Now()
+		put := func(slot, next string, in time.Duration) {
+			tx := store.Begin()
+			tx.Put(&provisionrv1.Machine{
+				Metadata: &provisionrv1.Metadata{Name: "m-" + slot}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: slot},
+				Status: &provisionrv1.MachineStatus{
+					Phase: provisionrv1.Phase_PHASE_UNREACHABLE, Since: since, Deadline: timestamppb.New(since.AsTime().Add(in)),
+					Failure: &provisionrv1.Failure{Cause: "the agent is silent", Next: next, Command: "provisionr ssh " + slot},
+				},
+			})
+			if err := tx.Commit(); err != nil {
+				t.Fatal(err)
+			}
+			store.Publish()
+		}
+		put("web-1", "it is restarted last", 3*time.Hour)
+		put("web-2", "it is restarted", time.Hour)
+		leads(t, store, to)
+		leads(t, store, to)
+		put("web-2", "it is replaced", 2*time.Hour)
+		leads(t, store, to)
+		const want = "provisionr: in pool web, web-2: the agent is silent (2 machines are silent in all)\nnext: it is %s\nprovisionr ssh web-2 "
+		if len(to.texts) != 2 || !strings.HasPrefix(to.texts[0], fmt.Sprintf(want, "restarted")) || !strings.HasPrefix(to.texts[1], fmt.Sprintf(want, "replaced")) {
+			t.Errorf("got %q, want one notice of the restart and one of the replacement", to.texts)
 		}
 	})
 }

@@ -124,7 +124,7 @@ func (c *census) count(slot Slot, generation uint64) {
 	}
 	switch agent := status.GetAgent(); {
 	case slot.Down && c.down == "":
-		c.down = slot.Name + ": " + status.GetReason()
+		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
 	case !slot.Ready || !slot.Member || slot.UpToDate:
 	case slot.Wanted != generation:
 		c.held++

@@ -33,6 +33,8 @@ const (
 	Fail Op = "fail"
 	// Terminate deletes the machine at the provider: Machine, Provider, ProviderID.
 	Terminate Op = "terminate"
+	// Restart restarts a silent machine through its provider: Machine, Provider, and Since of the previous attempt.
+	Restart Op = "restart"
 	// Prune deletes all instances of a machine but one: Machine, Provider, ProviderID.
 	Prune Op = "prune"
 	// Identify records a machine's instance: Machine, ProviderID, Phase (unchanged).

@@ -35,6 +35,8 @@ type budget struct {
 	// watched holds until when machines are watched, by id. firstWave is made on demand.
 	watched   map[string]time.Time
 	firstWave *bool
+	// served caches hasServer.
+	served *bool
 	// lost holds the machines that are out of service and queued for replacement.
 	lost []candidate
 }
@@ -140,30 +142,6 @@ func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
 func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) {
 		b.lost = append(b.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
-	}
-}
-
-// queueIfLost queues an unreachable machine for replacement: after safety.silentAfter if the provider confirms that it is down,
-// and after hardSilence times as long if it appears to run. Adopted machines are only replaced by hand.
-func (b *budget) queueIfLost(p *planner, m *provisionrv1.Machine) {
-	id, status, listing := m.GetMetadata().GetName(), m.GetStatus(), p.Listings[m.GetSpec().GetProvider()]
-	seen, known := p.Presence[id]
-	if !b.safety.repair || listing.Capabilities.Adopted || !known || seen.Connected {
-		return
-	}
-	silentFor := func(d time.Duration) bool { return p.due(seen.SilentSince.Add(d)) }
-	confirmedDown := p.stopped(m) && listing.Started.After(status.GetSince().AsTime())
-	switch {
-	case !silentFor(b.safety.silentAfter):
-	case p.rebooting(m) && !silentBeforeReboot(m, seen):
-	case confirmedDown:
-		b.lost = append(b.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
-	case !seen.Unsure && p.passed(status.GetDeadline()) && silentFor(hardSilence*b.safety.silentAfter):
-		if why := p.outageHold(b, m); why != "" {
-			p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, why)
-			return
-		}
-		b.lost = append(b.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
 	}
 }
 

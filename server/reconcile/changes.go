@@ -78,7 +78,7 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 	case change.Reboot:
 		a := Action{
 			Op: Reboot, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(RebootDeadline), Later: b.needsDrain(p),
+			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
 		}
 		if a.Later {
 			a.Deadline = a.Deadline.Add(maxDrain + leaveWithin(b.pool.GetSpec().GetRollout()))

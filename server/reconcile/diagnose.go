@@ -24,7 +24,7 @@ type diagnosis struct {
 
 // diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
 func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
-	d := diagnosis{warnings: p.warnings(m)}
+	d := diagnosis{warnings: p.warnings(b, m)}
 	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
 	f := poolview.Root(step, objection)
 	if f == nil {
@@ -68,7 +68,7 @@ func (p *planner) since(m *provisionrv1.Machine, f *provisionrv1.Failure) *times
 }
 
 // warnings returns what needs attention on a machine although it stays in service.
-func (p *planner) warnings(m *provisionrv1.Machine) (all []*provisionrv1.Failure) {
+func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provisionrv1.Failure) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	add := func(w *provisionrv1.Failure, since *timestamppb.Timestamp) {
 		w.Since = since
@@ -78,6 +78,9 @@ func (p *planner) warnings(m *provisionrv1.Machine) (all []*provisionrv1.Failure
 			}
 		}
 		all = append(all, w)
+	}
+	if status.GetNotice() != nil {
+		add(noticeWarning(b, m), timestamppb.New(p.now))
 	}
 	if proof := p.Snapshot.Proof(id, "services", id); poolview.Warning(proof) {
 		add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
@@ -114,12 +117,18 @@ func (p *planner) moveFor(m *provisionrv1.Machine, to provisionrv1.Phase, d diag
 
 // show keeps a machine in its phase, and plans to store a diagnosis if it is news. The rollout reads it in this same plan.
 func (p *planner) show(m *provisionrv1.Machine, d diagnosis) {
+	p.showUntil(m, d, m.GetStatus().GetDeadline())
+}
+
+// showUntil is show with another deadline, which may be nil.
+func (p *planner) showUntil(m *provisionrv1.Machine, d diagnosis, deadline *timestamppb.Timestamp) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	p.failures[id] = d.failure
-	if !p.storesFailures || d.equal(stored(m)) {
+	if !p.storesFailures || d.equal(stored(m)) && proto.Equal(deadline, status.GetDeadline()) {
 		return
 	}
 	set := d.in(stay(m))
+	set.Deadline = deadline
 	if phase := status.GetPhase(); (phase == degraded || phase == unreachable) && d.failure != nil {
 		set.Reason = findings.Line(d.failure)
 	}

@@ -77,7 +77,7 @@ func (t *term) boundOf(a Action) (chan struct{}, time.Time) {
 		return account.begins, account.pausedUntil
 	case Launch:
 		return account.launches, account.pausedUntil
-	case Ensure, Terminate, Reap, Prune, EnsureFirewall, DeleteFirewall:
+	case Ensure, Restart, Terminate, Reap, Prune, EnsureFirewall, DeleteFirewall:
 		return account.changes, account.pausedUntil
 	}
 	return nil, time.Time{}

@@ -49,6 +49,8 @@ func (c caller) execute(ctx context.Context, a Action) result {
 		return c.reboot(ctx, a)
 	case Terminate, Reap:
 		return result{err: c.terminate(ctx, a)}
+	case Restart:
+		return result{err: c.restart(ctx, a)}
 	case Prune:
 		return result{err: c.prune(ctx, a)}
 	case EnsureFirewall:

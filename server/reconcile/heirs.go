@@ -5,15 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// noticeAhead is how long before its announced end a machine gets an heir.
-const noticeAhead = 10 * time.Minute
 
 // nameProofs are the assumptions that an heir cannot prove until it holds the slot's name.
 var nameProofs = []string{"dns.forward", "dns.reverse"}
@@ -44,7 +40,7 @@ func (p *planner) checkNeedsHeir(b *budget, s *slot) {
 	if s.holder == nil || holdsExclusives(b.pool, s.holder) {
 		return
 	}
-	if notice := s.holder.GetStatus().GetNotice(); notice != nil && b.safety.repair {
+	if notice := s.holder.GetStatus().GetNotice(); provider.TakesAway(notice) && b.safety.repair {
 		if at := notice.GetAt(); at == nil || p.due(at.AsTime().Add(-noticeAhead)) {
 			s.noticed = "the provider announces " + notice.GetKind()
 		}
@@ -191,6 +187,8 @@ func (b *budget) promoteHeir(p *planner, s *slot) {
 	switch {
 	case s.noticed != "":
 		p.handOver(s, s.noticed)
+	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(b.pool) && !p.stopped(s.holder):
+		// A pause is how an operator keeps a silent machine.
 	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
 	case b.view.Budget.MayHandOver() && b.mayHandOver(p, s):
@@ -205,22 +203,4 @@ func (b *budget) mayHandOver(p *planner, s *slot) bool {
 	r := b.pool.GetRollout()
 	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
 		b.view.Health() == ""
-}
-
-// recordNotice plans to record or clear the provider's termination notice for a machine.
-func (p *planner) recordNotice(m *provisionrv1.Machine) {
-	listing := p.Listings[m.GetSpec().GetProvider()]
-	instance, listed := listing.Instances[m.GetMetadata().GetName()]
-	if !listing.Known || !listed || !live(instance) || sameNotice(instance.Notice, m.GetStatus().GetNotice()) {
-		return
-	}
-	p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})
-}
-
-// sameNotice compares kind and time only, since the recorded text may have been clipped.
-func sameNotice(listed, recorded *provisionrv1.Notice) bool {
-	if listed == nil || recorded == nil {
-		return listed == recorded
-	}
-	return listed.GetKind() == recorded.GetKind() && proto.Equal(listed.GetAt(), recorded.GetAt())
 }

@@ -26,29 +26,23 @@ const (
 	maxLeaveOutput = 255
 )
 
-// needsDrain reports whether a pool's machines drain before they stop: it has shared names, or a beforeLeaving command or workflow.
-func (b *budget) needsDrain(p *planner) bool {
-	spec := b.pool.GetSpec()
-	return p.hasTurns && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRollout().GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.pool.GetMetadata().GetName())) > 0
-}
-
 // exitPhase returns the next phase of a machine that has to go: draining if it could be running a job or holding data that
 // rollout.mustDrain protects, otherwise terminating.
 func (p *planner) exitPhase(b *budget, m *provisionrv1.Machine) provisionrv1.Phase {
 	// The phase counts too, because the previous release recorded no proven generations.
 	phase := m.GetStatus().GetPhase()
 	mayHoldData := state.Served(m) || phase == ready || phase == degraded
-	if mayRunJob(b.pool, m) || mayHoldData && b.pool.GetSpec().GetRollout().GetMustDrain() && b.needsDrain(p) {
+	if mayRunJob(b.pool, m) || mayHoldData && b.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
 		return draining
 	}
 	return terminating
 }
 
-// removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. A ready machine drains first if its
-// pool needs that.
+// removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. One that serves drains first, because
+// clients remember its address: every pool has at least its own shared name.
 func (p *planner) removeMachine(b *budget, m *provisionrv1.Machine, why string, inTurn bool) {
 	to := p.exitPhase(b, m)
-	if m.GetStatus().GetPhase() == ready && (b.needsDrain(p) || p.hasTurns && b.needsReconfiguration(m)) {
+	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
 		to = draining
 	}
 	set := setPhase(m, to, why, time.Time{})
@@ -99,11 +93,17 @@ func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (
 
 // cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.
 func (p *planner) cachesExpire(m *provisionrv1.Machine, since time.Time) time.Time {
-	if spec := p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec(); spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints()) == 0 {
-		return since // Workers fetch their jobs, and would take new ones while they wait.
+	return since.Add(p.cacheTime(m))
+}
+
+// cacheTime returns how long clients may use a machine after it has left its pool's names.
+func (p *planner) cacheTime(m *provisionrv1.Machine) time.Duration {
+	spec := p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec()
+	if spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRoles()) == 0 {
+		return 0 // Workers fetch their jobs, and would take new ones while they wait.
 	}
 	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
-	return since.Add(min(time.Duration(ttl)*time.Second, maxDrain))
+	return min(time.Duration(ttl)*time.Second, maxDrain)
 }
 
 func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {

@@ -42,6 +42,7 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 	command := func(s *provisionrv1.PoolSpec) {
 		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"/usr/local/bin/leave"}}
 	}
+	worker := func(s *provisionrv1.PoolSpec) { s.Jobs, s.Roles = &provisionrv1.Jobs{}, []string{"build"} }
 	none := func(*provisionrv1.PoolSpec) {}
 	// before has a workflow run before the machine leaves, whose run has a state.
 	before := func(run string, since time.Duration) *scene {
@@ -57,16 +58,20 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 		scene *scene
 		want  []string
 	}{
-		"nothing to leave":   {newTurnScene(0, none).machine(1, readyPhase, served), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"leaves its names":   {newTurnScene(0, named).machine(1, readyPhase, served), []string{"move m-web-1 to draining: the pool was scaled to 0"}},
-		"clients remember":   {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
-		"clients forgot":     {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"data are to move":   {before("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
-		"data have moved":    {before("succeeded", time.Minute).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"they never do":      {before("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"runs its command":   {newTurnScene(0, command).machine(1, drains, draining(time.Minute)), []string{"leave m-web-1"}},
-		"command is over":    {left(newTurnScene(0, command), now).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"command never ends": {newTurnScene(0, command).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"leaves its pool's name": {newTurnScene(0, none).machine(1, readyPhase, served), []string{"move m-web-1 to draining: the pool was scaled to 0"}},
+		"silent, but it serves": {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) { m.Status.StillServes = true }),
+			[]string{"move m-web-1 to draining: the pool was scaled to 0"}},
+		"a worker has a role": {newTurnScene(0, worker).machine(1, drains, draining(29*time.Second)), []string{"survey web"}},
+		"it serves nobody":    {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_DEGRADED, served), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"leaves its names":    {newTurnScene(0, named).machine(1, readyPhase, served), []string{"move m-web-1 to draining: the pool was scaled to 0"}},
+		"clients remember":    {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
+		"clients forgot":      {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"data are to move":    {before("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
+		"data have moved":     {before("succeeded", time.Minute).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"they never do":       {before("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"runs its command":    {newTurnScene(0, command).machine(1, drains, draining(time.Minute)), []string{"leave m-web-1"}},
+		"command is over":     {left(newTurnScene(0, command), now).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"command never ends":  {newTurnScene(0, command).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tt.scene.plan(t, now); !slices.Equal(got, tt.want) {

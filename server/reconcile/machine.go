@@ -352,18 +352,10 @@ func recovering(m *provisionrv1.Machine, lacks *provisionrv1.Failure) *provision
 	}
 }
 
-// planUnreachable returns an unreachable machine to service if its agent is back, and otherwise queues it for repair.
+// planUnreachable returns an unreachable machine to service if its agent is back, and otherwise plans its repair.
 func (p *planner) planUnreachable(b *budget, m *provisionrv1.Machine) {
 	if !p.Presence[m.GetMetadata().GetName()].Connected {
-		if p.showProviderOutage(m) {
-			return
-		}
-		// Do not repair while the provider is down: it could not confirm the termination, and the machine may return with it.
-		if p.Listings[m.GetSpec().GetProvider()].Known {
-			b.queueIfLost(p, m)
-		}
-		p.show(m, p.diagnoseSilence(b, m))
-		p.planKnock(b, m)
+		p.planSilence(b, m)
 		return
 	}
 	switch v, objection := p.judge(b.poolFor(p, m), m); {

@@ -100,15 +100,14 @@ func trackOutages(s *state.Snapshot, presence map[string]Presence, last, now tim
 	}
 }
 
-// outageHold returns why an overdue silent machine is not replaced yet, or "": an outage is in progress, or machines are returning from
+// outageHold returns why a silent machine is not repaired yet, or "": an outage is in progress, or machines are returning from
 // one. Each return restarts the grace period of the others, up to ten periods in total.
 func (p *planner) outageHold(b *budget, m *provisionrv1.Machine) string {
 	if p.around == nil {
 		p.around = countAgents(p.Snapshot, p.Presence)
 	}
 	if cutOff(p.Snapshot, p.around, m) {
-		return "many machines are silent but seem to run: none is replaced, because a network outage is likely; " +
-			"`provisionr delete machine NAME` replaces one that is lost"
+		return "many machines are silent but seem to run, so a network outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, b.safety.silentAfter)
 	if seen.CutOff == 0 {
@@ -123,6 +122,6 @@ func (p *planner) outageHold(b *budget, m *provisionrv1.Machine) string {
 	if last := seen.SilentSince.Add(seen.CutOff + hardSilence*grace); p.due(last) || p.due(returned.Add(grace)) {
 		return ""
 	}
-	return fmt.Sprintf("machines are returning from an outage: those that stay silent are replaced once none has come back for %s, and after %s at the latest",
+	return fmt.Sprintf("machines are returning from an outage: those that stay silent are repaired once none has come back for %s, and after %s at the latest",
 		grace, hardSilence*grace)
 }

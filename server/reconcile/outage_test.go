@@ -51,7 +51,7 @@ func ids(w *world, slots ...string) map[string]string {
 }
 
 // TestEndOfOutage: machines that come back after hours, one by one, are all there still, in a large pool and in small ones; the
-// one that stays away is replaced soon after the others are back.
+// one that stays away is restarted soon after the others are back.
 func TestEndOfOutage(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -80,9 +80,11 @@ func TestEndOfOutage(t *testing.T) {
 		if why := said(w, "RepairHeld"); !strings.Contains(why, "returning from an outage") {
 			t.Errorf("nothing tells that repair waits: %q", why)
 		}
-		took := w.Until("two-2, which stays away, is replaced", func(s *state.Snapshot) bool { return s.Slot("two-2").GetHolder() != before["two-2"] })
+		took := w.Until("two-2, which stays away, is restarted", func(s *state.Snapshot) bool {
+			return s.Machine(before["two-2"]).GetStatus().GetRestart() != nil
+		})
 		if took > 3*time.Minute {
-			t.Errorf("replaced %s after the others were back", took)
+			t.Errorf("restarted %s after the others were back", took)
 		}
 	})
 }

@@ -103,13 +103,17 @@ func (p *planner) fail(m *provisionrv1.Machine, reason string) {
 }
 
 func setPhase(m *provisionrv1.Machine, to provisionrv1.Phase, reason string, deadline time.Time) *raftlogv1.SetPhase {
-	set := &raftlogv1.SetPhase{
-		Id: m.GetMetadata().GetName(), From: []provisionrv1.Phase{m.GetStatus().GetPhase()}, To: to, Reason: reason,
+	return &raftlogv1.SetPhase{
+		Id: m.GetMetadata().GetName(), From: []provisionrv1.Phase{m.GetStatus().GetPhase()}, To: to, Reason: reason, Deadline: timestamp(deadline),
 	}
-	if !deadline.IsZero() {
-		set.Deadline = timestamppb.New(deadline)
+}
+
+// timestamp returns nil for the zero time.
+func timestamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
 	}
-	return set
+	return timestamppb.New(t)
 }
 
 func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message string) {

@@ -49,7 +49,7 @@ func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
-	if b.needsDrain(p) && !p.advanceDrain(b, m, r.GetSince().AsTime()) {
+	if p.hasTurns && !p.advanceDrain(b, m, r.GetSince().AsTime()) {
 		return
 	}
 	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {

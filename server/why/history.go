@@ -62,7 +62,8 @@ func stageOf(reason string) string {
 		return "request"
 	case "MachineLaunching":
 		return "launch"
-	case "MachineBooting", "MachineJoining", "MachineJoined", "MachineConnected", "MachineConverging", "RebootBegun", "RebootDone":
+	case "MachineBooting", "MachineJoining", "MachineJoined", "MachineConnected", "MachineConverging", "RebootBegun", "RebootDone",
+		"RestartBegun", "RestartFailed":
 		return "boot"
 	case "GenerationReleased", "TurnBegun", "TurnEnded", "DriftRepaired", "ResourceFailed":
 		return "change"

@@ -146,10 +146,15 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{remedy("events --pool "+pool, "shows what delays the launch"), audit}
 	case phase <= provisionrv1.Phase_PHASE_JOINING, phase == provisionrv1.Phase_PHASE_FAILED:
 		return []*provisionrv1.Remedy{console}
-	case status.GetStillServes():
-		return []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
-		return []*provisionrv1.Remedy{console, audit, replace}
+		all := []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
+		if status.GetDeadline() != nil {
+			all = append(all, remedy("rollout pause "+pool, "holds its restart and replacement for as long as it runs"))
+		}
+		if !status.GetStillServes() {
+			all = append(all, audit, replace)
+		}
+		return all
 	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():
 		// A replacement would get the same generation.
 		return []*provisionrv1.Remedy{rollout, remedy("rollout undo "+pool, "takes the change back that it fails with"), logs}

@@ -72,6 +72,7 @@ spec:
       content: |
         [Timer]
         OnActiveSec=1d
+  endpoints: [{service: http, port: 80}]
   firewall:
     rules: [{name: http, ports: ["80"], from: [any]}]
   checks:

@@ -71,9 +71,9 @@ func ownMessage(m *provisionrv1.Machine) string {
 	case s.GetQuarantined() != "":
 		return "quarantined: " + s.GetQuarantined()
 	case s.GetFailure() != nil && s.GetStillServes():
-		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes
+		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:
-		return findings.Headline("", s.GetFailure())
+		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
 	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
 		if activity := s.GetAgent().GetMessage(); activity != "" && !s.GetAgent().GetConverged() {
 			return activity

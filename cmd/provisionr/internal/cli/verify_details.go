@@ -32,7 +32,7 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 	totals := m.Totals(machine)
 	switch f.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
-		return totals[findings.Missing] > 0
+		return totals[findings.Missing] > 0 && f.GetNext() == "" // A missing proof does not say what happens to the machine.
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP:
 		return false // A proof shows what the step has not achieved, but not why.
 	}

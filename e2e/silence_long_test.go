@@ -1,0 +1,54 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+const quiet = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: quiet}
+spec:
+  size: 1
+  os: {distribution: debian, release: "12"}
+  users: [{name: ops, admin: true}]
+  safety: {silentAfter: 6s}
+`
+
+// TestStoppedAgentCostsNoDisk stops an agent: every screen says what follows, and the restart brings the same machine back.
+func TestStoppedAgentCostsNoDisk(t *testing.T) {
+	t.Parallel()
+	d := startDev(t, "10.214.61.0/24", 23543)
+	d.pv("apply", "-f", d.manifest(quiet), "--yes", "--timeout", "8m")
+	d.drainQuickly()
+	id := d.bySlot("quiet")["quiet-1"].Metadata.Name
+	d.pv("exec", "quiet-1", "--", "sh", "-c", "echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")
+	d.awaitOutput("it is restarted at", "get", "machines")
+	for _, screen := range []string{
+		"get machines", "get pools", "describe machine quiet-1", "describe pool quiet", "why quiet-1", "rollout status quiet", "verify quiet",
+		"wait pool quiet --for ready --timeout 1s",
+	} {
+		_, out := d.code(strings.Fields(screen)...)
+		for _, want := range []string{"it is restarted at", "it is replaced at", "disks is lost", "provisionr rollout pause quiet"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s does not say %q:\n%s", screen, want, out)
+			}
+		}
+	}
+	d.pv("ssh", "quiet-1", "--", "sudo", "true")
+	d.eventually("the machine is restarted", 3*time.Minute, func() error {
+		if events := d.pv("events"); !strings.Contains(events, "RestartBegun") {
+			return fmt.Errorf("the events are\n%s", events)
+		}
+		return nil
+	})
+	d.waitReady("quiet", 1)
+	if got := d.pv("exec", id, "--", "cat", "/root/data"); !strings.Contains(got, "kept") {
+		t.Errorf("got %q on its disk, want kept", got)
+	}
+}
