@@ -36,13 +36,13 @@ func TestDiffSeesSubtleChanges(t *testing.T) {
 	}
 }
 
-func poolWith(s *provisionrv1.PoolSpec) *provisionrv1.Object {
+func poolOf(s *provisionrv1.PoolSpec) *provisionrv1.Object {
 	return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Spec: s}}}
 }
 
 func TestDiffOfATextIsWhole(t *testing.T) {
 	file := func(text string) *provisionrv1.Object {
-		return poolWith(&provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Path: "/f", Content: &text}}})
+		return poolOf(&provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Path: "/f", Content: &text}}})
 	}
 	between := strings.Repeat("same\n", 100)
 	before, after := "local0\n"+between+":8080\n", "local1\n"+between+":8081\n"
@@ -61,7 +61,7 @@ func TestDiffShowsWhereARuleStands(t *testing.T) {
 		for name := range strings.SplitSeq(names, ", ") {
 			f.Rules = append(f.Rules, &provisionrv1.FirewallRule{Name: name})
 		}
-		return poolWith(&provisionrv1.PoolSpec{Firewall: f})
+		return poolOf(&provisionrv1.PoolSpec{Firewall: f})
 	}
 	for _, after := range []string{"allow, drop", "new, drop, allow"} {
 		if got := spec.Diff(rules("drop, allow"), rules(after)); len(got) == 0 || got[0].Path != "spec.firewall.rules" || got[0].After != after {
@@ -91,7 +91,7 @@ func TestDiffIsEmptyOnlyForEqualPools(t *testing.T) {
 		if rapid.Bool().Draw(t, "edit") {
 			now[len(now)-1] = record.Draw(t, "record")
 		}
-		before, after := poolWith(&provisionrv1.PoolSpec{Records: old}), poolWith(&provisionrv1.PoolSpec{Records: now})
+		before, after := poolOf(&provisionrv1.PoolSpec{Records: old}), poolOf(&provisionrv1.PoolSpec{Records: now})
 		if got := spec.Diff(before, after); (len(got) == 0) != proto.Equal(before, after) {
 			t.Fatalf("got %v for %v and %v", got, old, now)
 		}
