@@ -92,3 +92,29 @@ func TestCorrectionGetsPastAPause(t *testing.T) {
 		}
 	})
 }
+
+func TestFailingSecretIsUndone(t *testing.T) {
+	edit := func(s *provisionrv1.PoolSpec) {
+		s.Rollout = &provisionrv1.RolloutPolicy{OnFailure: "undo"}
+		s.Files = []*provisionrv1.File{{Path: "/etc/password", Secret: "db"}}
+	}
+	c := reconciletest.Config{Crashes: map[int]time.Duration{3: time.Second}} // One file, with revision 2.
+	withPool(t, c, 3, rollout(nil), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, _ func(int)) {
+		set := func(revision uint64) {
+			secret := &provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "db"}, Revision: revision, KeyVersion: 1, Ciphertext: []byte("x")}
+			if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: secret}}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		set(1)
+		w.Pool("web", 3, edit)
+		decided(w)
+		set(2)
+		w.Until("it is undone", func(s *state.Snapshot) bool { return s.Revision("web", 4).GetProven() })
+		s := w.Read()
+		got := s.Revision("web", 4)
+		if s.SecretRevision(got, "db") != 1 || !strings.HasPrefix(got.GetUndo().GetReason(), "secret db changed") {
+			t.Errorf("got %v, want revision 1 of the secret, and it named as the cause", got)
+		}
+	})
+}

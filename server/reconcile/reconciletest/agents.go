@@ -26,6 +26,7 @@ func DesiredHash(s *state.Snapshot, id string) string {
 }
 
 // files counts a machine's desired files. With membersAtOnce there is one more per member, and a departing member keeps its count.
+// Each revision of a secret counts as a file too.
 func files(s *state.Snapshot, m *provisionrv1.Machine) int {
 	pool, members := s.PoolOf(m), 0
 	if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
@@ -33,7 +34,11 @@ func files(s *state.Snapshot, m *provisionrv1.Machine) int {
 			members = max(members+1, int(m.GetSpec().GetIndex()))
 		}
 	}
-	return len(pool.GetSpec().GetFiles()) + members
+	n := len(pool.GetSpec().GetFiles()) + members
+	for _, name := range state.SecretsOf(pool) {
+		n += int(s.SecretRevision(s.CurrentRevision(pool), name))
+	}
+	return n
 }
 
 // recorded returns the instances that exist according to the machine records.

@@ -1,0 +1,91 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// guarded is a pool whose service needs the right password, and whose check needs a database. The verb is its configuration.
+const guarded = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: guarded}
+spec:
+  size: 2
+  os: {distribution: debian, release: "12"}
+  files:
+    - {path: /etc/till/conf, content: %s}
+    - {path: /etc/till/password, secret: till}
+  services:
+    - name: till
+      restartOn: [/etc/till]
+      content: |
+        [Service]
+        ExecStart=sh -c 'grep -q right /etc/till/password && exec sleep infinity'
+        Restart=on-failure
+  checks: [{name: database, command: [test, "!", -e, /run/database-down]}]
+  safety: {maxUnavailable: 2}
+  rollout: {pause: true, healthyFor: 2s}
+`
+
+func TestBrakes(t *testing.T) {
+	t.Parallel()
+	d := startDev(t, "10.235.17.0/24", 25170)
+	prints := func(want string, args ...string) {
+		t.Helper()
+		d.eventually(strings.Join(args, " ")+" prints "+want, 2*time.Minute, func() error {
+			if _, out := d.code(args...); !strings.Contains(out, want) {
+				return fmt.Errorf("got:\n%s", out)
+			}
+			return nil
+		})
+	}
+	has := func(slot, path, want string) {
+		t.Helper()
+		if string(read(t, d.rootOf(slot)+path)) != want {
+			t.Fatalf("%s of %s is not %q", path, slot, want)
+		}
+	}
+	d.setSecret("till", "right")
+	d.pv("apply", "-f", d.manifest(fmt.Sprintf(guarded, "v1")), "--yes", "--timeout", "8m")
+	untouched := d.watchFile("guarded-2", "/etc/till/password")
+
+	// A wrong value halts on the first machine, and can be taken back.
+	d.setSecret("till", "wrong")
+	prints("secret till changed, and guarded-1", "rollout", "status", "guarded")
+	d.pv("rollout", "undo", "guarded", "--yes", "--timeout", "3m")
+	d.pv("apply", "-f", d.manifest(fmt.Sprintf(guarded, "v1")), "--yes", "--timeout", "3m")
+	has("guarded-1", "/etc/till/password", "right")
+	untouched()
+
+	// The next value waits for approval.
+	d.setSecret("till", "right again")
+	prints("waiting for approval", "rollout", "status", "guarded")
+	untouched()
+	d.pv("rollout", "resume", "guarded")
+	d.pv("rollout", "status", "guarded", "--wait")
+	has("guarded-2", "/etc/till/password", "right again")
+
+	// An outage releases no frozen change.
+	d.pv("rollout", "pause", "--all")
+	d.pv("apply", "-f", d.manifest(fmt.Sprintf(guarded, "v2")), "--yes", "--no-wait")
+	for _, slot := range []string{"guarded-1", "guarded-2"} {
+		d.pv("exec", slot, "--", "touch", "/run/database-down")
+	}
+	d.eventually("both machines fail", 2*time.Minute, func() error {
+		if _, out := d.code("rollout", "status", "guarded"); strings.Count(out, " failing ") < 2 {
+			return fmt.Errorf("got:\n%s", out)
+		}
+		return nil
+	})
+	for _, slot := range []string{"guarded-1", "guarded-2"} {
+		d.pv("exec", slot, "--", "rm", "/run/database-down")
+	}
+	d.waitReady("guarded", 2)
+	has("guarded-1", "/etc/till/conf", "v1")
+	has("guarded-2", "/etc/till/conf", "v1")
+}
