@@ -35,6 +35,7 @@ func turnMessage(interrupts []string) string {
 var kinds = map[string][]string{
 	"packages": {"package"}, "files": {"file"}, "users": {"user", "group", "account"}, "downloads": {"download"}, "services": {"service", "daemon"},
 	"network": {"network"}, "filesystems": {"filesystem"}, "locale": {"locale"}, "startup": {"startup"},
+	"resolver": {"resolver"},
 }
 
 // excuseDeferred passes proofs that fail only because a change is deferred. The machine still works as before and must stay in

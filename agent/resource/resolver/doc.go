@@ -4,7 +4,8 @@
 // The mechanism depends on what manages /etc/resolv.conf:
 //
 //   - systemd-resolved: a drop-in routes the zones to the stub. If resolv.conf links to resolved's upstream list, which
-//     bypasses routing, it is relinked to resolved's own stub.
+//     bypasses routing, it is relinked to resolved's own stub. Resolved also sends names without a route to the stub,
+//     so zones come and go without a restart. Only a new zone that the machine uses causes one, in the machine's turn.
 //   - resolvconf (Debian's or openresolv): the stub is added first in the administrator's part of the configuration.
 //   - NetworkManager: it is configured to leave resolv.conf alone, which becomes a regular file.
 //   - Anything else: resolv.conf becomes a regular file that names the stub.

@@ -122,16 +122,6 @@ func plainConf(now string) []byte {
 	return []byte(b.String())
 }
 
-// dropIn renders the resolved.conf(5) that routes the zones to the stub.
-func dropIn(zones []string) []byte {
-	var b strings.Builder
-	b.WriteString("# Managed by provisionr-agent.\n[Resolve]\nDNS=" + stub.String() + "\n")
-	for _, z := range zones {
-		b.WriteString("Domains=~" + z + "\n")
-	}
-	return []byte(b.String())
-}
-
 // leaveConf stops NetworkManager from writing resolv.conf (NetworkManager.conf(5)). It still writes its private copy.
 const leaveConf = "# Managed by provisionr-agent.\n[main]\nrc-manager=unmanaged\n"
 

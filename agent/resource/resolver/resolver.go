@@ -42,11 +42,12 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		return nil
 	}
 	slices.Sort(zones)
-	return []converge.Resource{&resolver{host: h, zones: zones}}
+	return []converge.Resource{&resolver{host: h, state: s, zones: zones}}
 }
 
 type resolver struct {
 	host  *host.Host
+	state *desired.State
 	zones []string
 }
 
@@ -69,11 +70,15 @@ func (r *resolver) Units() []string { return []string{unit} }
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File
+	// quiet are files that change without a reload, in order.
+	quiet []conffile.File
 	// settings holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
 	settings *conffile.Set
 	reload   func(ctx context.Context) error
 	// stale means that this configuration was written but is not in effect.
 	stale string
+	// needed is a zone whose route is worth a restart of systemd-resolved.
+	needed string
 	// conf is /etc/resolv.conf, or nil if another program writes it.
 	conf *conffile.File
 	// relink says that /etc/resolv.conf must lead to systemd-resolved.
@@ -99,8 +104,9 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 	}
 	switch m {
 	case resolved, resolvedAround:
-		configure(dropInPath, dropIn(r.zones))
-		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, unit) }
+		if err := r.planRoutes(p, f); err != nil {
+			return nil, err
+		}
 	case networkManager:
 		configure(managerConf, []byte(leaveConf))
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, managerUnit) }
@@ -156,9 +162,24 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale)...)}, nil
 }
 
-// Apply implements converge.Resource. It first records the upstream servers, which are lost afterwards, then disables any other
-// writer of resolv.conf, and then writes the file.
-func (r *resolver) Apply(ctx context.Context) error {
+// Interrupts implements converge.Interrupting. Setting the resolver up and repairing it wait for no turn.
+func (r *resolver) Interrupts(ctx context.Context) (string, error) {
+	p, err := r.plan(ctx)
+	if err != nil || p.needed == "" {
+		return "", err
+	}
+	return "restart " + unit + ": this machine now uses the zone " + p.needed, nil
+}
+
+// ApplyRest implements converge.Divisible.
+func (r *resolver) ApplyRest(ctx context.Context) error { return r.apply(ctx, false) }
+
+// Apply implements converge.Resource.
+func (r *resolver) Apply(ctx context.Context) error { return r.apply(ctx, true) }
+
+// apply first records the upstream servers, which are lost afterwards, then disables any other writer of resolv.conf, and then writes
+// the file.
+func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	p, err := r.plan(ctx)
 	if err != nil {
 		return err
@@ -168,7 +189,10 @@ func (r *resolver) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	if p.settings != nil {
+	if err := conffile.NewSet(r.host, "resolver-zones", p.quiet...).Apply(nil); err != nil {
+		return err
+	}
+	if p.settings != nil && (mayInterrupt || p.needed == "") {
 		reloaded := false
 		err := p.settings.Apply(func() error {
 			reloaded = true

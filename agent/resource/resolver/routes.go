@@ -1,0 +1,149 @@
+package resolver
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+)
+
+// unroutedPath lists the zones of the drop-in that the running systemd-resolved has not read. A boot empties both /run and that list.
+const unroutedPath = "/run/provisionr-agent/unrouted-zones"
+
+const (
+	dropInHead  = "# Managed by provisionr-agent.\n[Resolve]\nDNS=127.0.0.62\n"
+	routePrefix = "Domains=~"
+	// maxDropIn bounds what is read of the drop-in and of unroutedPath.
+	maxDropIn = 4 << 20
+)
+
+// dropIn renders the resolved.conf(5) that routes the zones to the stub.
+func dropIn(zones []string) []byte {
+	var b strings.Builder
+	b.WriteString(dropInHead)
+	for _, z := range zones {
+		b.WriteString(routePrefix + z + "\n")
+	}
+	return []byte(b.String())
+}
+
+// routedZones returns the zones that the running systemd-resolved sends to the stub alone. ok is false if it may not know the stub at all,
+// because the drop-in is missing or not the agent's.
+func (r *resolver) routedZones() (zones []string, ok bool, err error) {
+	text, err := r.read(dropInPath)
+	if err != nil {
+		return nil, false, err
+	}
+	zones = strings.Fields(strings.ReplaceAll(strings.TrimPrefix(text, dropInHead), routePrefix, ""))
+	if string(dropIn(zones)) != text {
+		return nil, false, nil
+	}
+	text, err = r.read(unroutedPath)
+	return without(zones, strings.Fields(text)), true, err
+}
+
+// read returns a file's text, which is empty if the file is missing.
+func (r *resolver) read(path string) (string, error) {
+	b, err := conffile.Read(r.host, path, maxDropIn)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return string(b), err
+}
+
+func without(list, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(others, s) })
+}
+
+// planRoutes plans the drop-in. systemd-resolved reads it only when it restarts, which loses the queries in flight, so a new zone waits
+// for the next boot unless this machine needs its route.
+func (r *resolver) planRoutes(p *plan, f facts) error {
+	routed, known, err := r.routedZones()
+	if err != nil {
+		return err
+	}
+	p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: dropInPath, Content: dropIn(r.zones)})
+	p.reload = func(ctx context.Context) error {
+		if err := r.host.Units.ReloadOrRestart(ctx, unit); err != nil {
+			return err
+		}
+		return conffile.Remove(r.host, unroutedPath)
+	}
+	if !known {
+		return nil
+	}
+	unrouted := without(r.zones, routed)
+	p.quiet = []conffile.File{
+		{Path: unroutedPath, Content: []byte(strings.Join(unrouted, "\n")), Absent: len(unrouted) == 0},
+		{Path: dropInPath, Content: dropIn(r.zones)},
+	}
+	if len(unrouted) > 0 {
+		p.needed = r.neededZone(routed, unrouted, searchDomains(f.uplinks))
+	}
+	if p.needed != "" {
+		p.stale = unit + ": does not route " + p.needed + " to the stub"
+	}
+	return nil
+}
+
+// neededZone returns an unrouted zone for which the default route does not do, or "". That route leads to the stub and to the links'
+// servers, and the first answer wins (systemd-resolved.service(8), "Protocols and Routing"). So a cloud's own name for a peer's address
+// could win, and a name below a link's search domain goes to that link alone.
+func (r *resolver) neededZone(routed, unrouted, search []string) string {
+	for _, z := range unrouted {
+		if enclosing(search, z) != "" && enclosing(routed, z) == "" {
+			return z
+		}
+	}
+	for _, name := range usedNames(r.state) {
+		if z := enclosing(unrouted, name); z != "" && enclosing(routed, name) == "" {
+			return z
+		}
+	}
+	return ""
+}
+
+// enclosing returns the first of the domains that holds the name, or "".
+func enclosing(domains []string, name string) string {
+	for _, d := range domains {
+		if rest, ok := strings.CutSuffix(name, d); ok && (rest == "" || strings.HasSuffix(rest, ".")) {
+			return d
+		}
+	}
+	return ""
+}
+
+// usedNames returns the forward and reverse names of this machine and of those that its desired state refers to, sorted.
+func usedNames(s *desired.State) []string {
+	var names []string
+	add := func(fqdn, address string) {
+		names = append(names, fqdn)
+		if a, err := netip.ParseAddr(address); err == nil {
+			names = append(names, strings.TrimSuffix(zone.ReverseName(a), "."))
+		}
+	}
+	add(s.Machine.GetFqdn(), s.Machine.GetAddress())
+	for _, members := range s.Members {
+		for _, m := range members {
+			add(m.GetFqdn(), m.GetAddress())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// searchDomains returns the search list of a resolv.conf(5).
+func searchDomains(text string) (domains []string) {
+	for line := range strings.Lines(text) {
+		if f := strings.Fields(line); len(f) > 0 && f[0] == "search" {
+			domains = f[1:]
+		}
+	}
+	return domains
+}

@@ -1,0 +1,87 @@
+package resolver
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/host/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// routedMachine returns a machine whose systemd-resolved has been running since it got the routes of settle's zones.
+func routedMachine(t *testing.T) (*host.Host, *hosttest.Units) {
+	h, units, write := machine(t, "active")
+	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
+	write("run/systemd/resolve/resolv.conf", "nameserver 10.0.0.1\nsearch corp.example\n")
+	write(dropInPath, string(dropIn([]string{"0.0.10.in-addr.arpa", "example.internal"})))
+	return h, units
+}
+
+// withZones returns the resource of a machine that refers to a peer, in a cluster with further zones.
+func withZones(h *host.Host, peer string, zones ...string) *resolver {
+	return New(&desired.State{
+		Machine: &agentv1.MachineComponent{
+			Fqdn: "web-1.example.internal", Address: "10.0.0.2", Zones: append(zones, "example.internal", "0.0.10.in-addr.arpa"),
+		},
+		Members: map[string][]*agentv1.Member{"db": {{Fqdn: "db-1.example.internal", Address: peer}}},
+	}, h)[0].(*resolver)
+}
+
+func converged(t *testing.T, r *resolver) bool {
+	t.Helper()
+	d, err := r.Check(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d.Empty()
+}
+
+func TestZonesComeAndGoWithoutARestart(t *testing.T) {
+	h, units := routedMachine(t)
+	for _, zones := range [][]string{nil, {"1.0.10.in-addr.arpa"}, {"1.0.10.in-addr.arpa", "other.internal"}, {"other.internal"}, nil} {
+		r := withZones(h, "10.0.0.3", zones...)
+		if err := r.Apply(t.Context()); err != nil || !converged(t, r) {
+			t.Fatalf("with %v: not converged: %v", zones, err)
+		}
+		if got, want := read(t, h, dropInPath), string(dropIn(r.zones)); got != want {
+			t.Errorf("with %v the next boot finds %q, want %q", zones, got, want)
+		}
+	}
+	if got := units.Log(); len(got) > 0 {
+		t.Errorf("units: %v, want nothing", got)
+	}
+}
+
+func TestZoneInUseIsRoutedInTheMachinesTurn(t *testing.T) {
+	for zone, peer := range map[string]string{"1.0.10.in-addr.arpa": "10.0.1.3", "lab.corp.example": "10.0.0.3"} {
+		h, units := routedMachine(t)
+		r := withZones(h, peer, zone)
+		if err := r.ApplyRest(t.Context()); err != nil || converged(t, r) || len(units.Log()) > 0 {
+			t.Errorf("%s, before the turn: %v, units %v; want it to wait", zone, err, units.Log())
+		}
+		if what, err := r.Interrupts(t.Context()); err != nil || !strings.Contains(what, zone) {
+			t.Errorf("%s: interrupts %q, %v", zone, what, err)
+		}
+		if err := r.Apply(t.Context()); err != nil || !converged(t, r) || !slices.Equal(units.Log(), []string{"reload-or-restart " + unit}) {
+			t.Errorf("%s, in the turn: %v, units %v; want one restart", zone, err, units.Log())
+		}
+	}
+}
+
+func TestBootRoutesEveryZone(t *testing.T) {
+	h, _ := routedMachine(t)
+	if err := withZones(h, "10.0.0.3", "1.0.10.in-addr.arpa").Apply(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(filepath.Join(h.Root, filepath.Dir(unroutedPath))); err != nil {
+		t.Fatal(err)
+	}
+	if !converged(t, withZones(h, "10.0.1.3", "1.0.10.in-addr.arpa")) {
+		t.Error("a zone that systemd-resolved read at its start wants a restart")
+	}
+}
