@@ -108,6 +108,9 @@ func (t *term) trackProgress(s *state.Snapshot, now time.Time) {
 			if status.GetReboot() == nil {
 				known.RebootAsked = time.Time{}
 			}
+			if status.GetAgent().GetTakesTurns() {
+				known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
+			}
 		}
 	}
 }
