@@ -1,0 +1,37 @@
+package cli_test
+
+import (
+	"context"
+	"io"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+)
+
+// stalledInput interrupts the command that reads it, and gives nothing until the test ends.
+type stalledInput struct {
+	interrupt func()
+	end       <-chan struct{}
+}
+
+func (s stalledInput) Read([]byte) (int, error) {
+	s.interrupt()
+	<-s.end
+	return 0, io.EOF
+}
+
+func TestInterruptEndsTheWaitForInput(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "config.yaml")
+	t.Setenv("PROVISIONR_CONFIG", path)
+	newFake(t).addContext(t, path)
+	for _, line := range []string{"validate -f -", "plan -f -", "apply --yes -f -", "secret set key -", "exec --stdin all -- cat"} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		root := cli.New(cli.Streams{In: stalledInput{interrupt, t.Context().Done()}, Out: io.Discard, Err: io.Discard})
+		root.SetArgs(strings.Fields(line))
+		if err := root.ExecuteContext(ctx); err == nil || !strings.HasSuffix(err.Error(), "exit status 130") {
+			t.Errorf("%s: got %v, want exit status 130", line, err)
+		}
+	}
+}
