@@ -10,6 +10,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/host"
+	"github.com/provisionr/provisionr/server/host/cgroup"
+	"github.com/provisionr/provisionr/server/host/network"
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )
@@ -34,6 +36,41 @@ func CleanHost(ctx context.Context, dataDir, cluster string, logger *slog.Logger
 		err = errors.Join(err, newErr)
 	}
 	return err
+}
+
+// ReleaseHost removes the bridges, rules, cgroups and kernel settings of a stopped member, unless it has machines or kept disks on this
+// host. Its data stays, and its next start sets them up again.
+func ReleaseHost(ctx context.Context, dataDir, cluster string) error {
+	unlock, err := lock(dataDir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	data := os.DirFS(dataDir)
+	glob := func(pattern ...string) []string {
+		names, _ := fs.Glob(data, filepath.Join(pattern...)) // The patterns are valid.
+		return names
+	}
+	localDir, qemuDirs := LocalDir(""), filepath.Join(QemuDir(""), "*")
+	if len(glob(localDir, "machines", "*"))+len(glob(qemuDirs, "machines", "*"))+len(glob(qemuDirs, "disks", "*")) > 0 {
+		return nil
+	}
+	var scopes []string
+	if len(glob(localDir)) > 0 {
+		scopes = append(scopes, host.Scope(cluster, ""))
+	}
+	for _, dir := range glob(qemuDirs) {
+		scopes = append(scopes, host.Scope(cluster, filepath.Base(dir)))
+	}
+	var failed error
+	for _, scope := range scopes {
+		group, err := cgroup.Of(scope, "")
+		if err == nil {
+			err = group.Destroy(ctx)
+		}
+		failed = errors.Join(failed, err, network.Release(ctx, scope))
+	}
+	return failed
 }
 
 func cleanLocal(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {

@@ -47,8 +47,25 @@ fails test -e /var/lib/provisionr
 fails test -e /etc/default/provisionr
 
 # This container cannot boot machines. With --local the service must get as far as it can: it creates their network, as root.
-apt install ./provisionr_*.deb
-provisionr server setup --local 2>&1 | tee /dev/stderr | grep 'install mmdebstrap'
-test "$(stat -c %U /var/lib/provisionr)" = root
-apt purge provisionr
+host_state() { ip -br link && nft list tables && ls /sys/fs/cgroup | grep '^provisionr' || true; sysctl net.ipv4.ip_forward; ls /run/provisionr 2>&1 || true; }
+untouched=$(host_state)
+for attempt in first second; do
+	apt install ./provisionr_*.deb
+	provisionr server setup --local 2>&1 | tee /dev/stderr | grep 'install mmdebstrap'
+	test "$(stat -c %U /var/lib/provisionr)" = root
+	# The cgroup stays when the last machine is deleted.
+	mkdir "/sys/fs/cgroup/$(nft list tables | grep -o 'provisionr-[a-z0-9]\{8,\}')"
+	set_up=$(host_state)
+	test "$set_up" != "$untouched"
+
+	# A machine keeps its network.
+	mkdir /var/lib/provisionr/local/machines/m-$attempt
+	apt purge provisionr
+	test "$(host_state)" = "$set_up"
+	rmdir /var/lib/provisionr/local/machines/m-$attempt
+
+	apt install ./provisionr_*.deb
+	apt purge provisionr
+	test "$(host_state)" = "$untouched"
+done
 apt install ./provisionr_*.deb

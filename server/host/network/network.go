@@ -91,8 +91,8 @@ func Open(config Config) (*Manager, error) {
 func (m *Manager) records() string { return filepath.Join(m.config.Dir, "networks") }
 func (m *Manager) lock() string    { return filepath.Join(m.config.Dir, "networks.lock") }
 
-// holder returns the scope without its constant prefix.
-func (m *Manager) holder() string { return strings.TrimPrefix(m.config.Scope, host.Scope("", "")) }
+// holder returns a scope without its constant prefix.
+func holder(scope string) string { return strings.TrimPrefix(scope, host.Scope("", "")) }
 
 // Bridge is the name of a network's bridge. It fits into the 15 characters of an interface's name.
 func (m *Manager) Bridge(name string) string { return bridgeName(m.config.Cluster, name) }
@@ -181,7 +181,7 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	if err := applyRules(ctx, m.config.Scope, m.config.Cluster, networks); err != nil {
 		return err
 	}
-	if err := holdSysctls(ctx, m.holder()); err != nil {
+	if err := holdSysctls(ctx, holder(m.config.Scope)); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -194,11 +194,15 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	return nil
 }
 
-// Remove removes all of the provider's links, taps included, its rules and its hold on the host's settings, and the
-// records. It goes on after an error; what could not be removed is removed by the next call.
+// Release removes all of a provider's links, taps included, its rules and its hold on the host's settings, as a reboot would. It goes
+// on after an error; what could not be removed is removed by the next call.
+func Release(ctx context.Context, scope string) error {
+	return errors.Join(removeLinks(scope), removeRules(ctx, scope), releaseSysctls(ctx, holder(scope)))
+}
+
+// Remove is [Release], and also removes the records from which Serve would set the networks up again.
 func (m *Manager) Remove(ctx context.Context) error {
-	err := errors.Join(removeLinks(m.config.Scope), removeRules(ctx, m.config.Scope), releaseSysctls(ctx, m.holder()))
-	if err != nil {
+	if err := Release(ctx, m.config.Scope); err != nil {
 		return err
 	}
 	return errors.Join(os.RemoveAll(m.records()), os.RemoveAll(m.lock()))

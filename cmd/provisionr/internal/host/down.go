@@ -178,20 +178,29 @@ func runsCluster(pid int, data string) bool {
 func cleanHost(ctx context.Context, data string, s cli.Streams) error {
 	identities := globIn(data, "s*", "identity", "member.json")
 	for _, file := range identities {
-		var member struct{ Cluster string }
-		text, err := os.ReadFile(file)
-		if err == nil {
-			err = json.Unmarshal(text, &member)
-		}
+		cluster, err := clusterOf(file)
 		if err != nil {
-			return errs.New(errs.Internal, "cannot read %s: %w", file, err)
+			return err
 		}
 		dir := filepath.Dir(filepath.Dir(file))
-		if err := server.CleanHost(ctx, dir, member.Cluster, slog.New(slog.NewTextHandler(s.Err, nil))); err != nil {
+		if err := server.CleanHost(ctx, dir, cluster, slog.New(slog.NewTextHandler(s.Err, nil))); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// clusterOf reads the cluster's id from a server's member.json.
+func clusterOf(file string) (string, error) {
+	var member struct{ Cluster string }
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, &member)
+	}
+	if err != nil {
+		return "", errs.New(errs.Internal, "cannot read %s: %w", file, err)
+	}
+	return member.Cluster, nil
 }
 
 // removeContexts deletes the contexts whose credentials are in the data directory.

@@ -60,7 +60,7 @@ once the data directory belongs to a cluster, so a unit file can keep them.`,
 	})
 	cmd.Flags().BoolVar(&f.bootstrap, "bootstrap", false, "create a cluster if the data directory holds none")
 	f.registerJoin(cmd)
-	cmd.AddCommand(newSetup(s), newRecover(s), newRestore(s), newOpenBackup(s), newMoved(s), newAdmin(s))
+	cmd.AddCommand(newSetup(s), newRecover(s), newRestore(s), newOpenBackup(s), newMoved(s), newAdmin(s), newReleaseHost())
 	return cmd
 }
 

@@ -1,0 +1,33 @@
+package host
+
+import (
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/server"
+)
+
+// newReleaseHost is for packaging/preremove. A purge cannot do this itself, because the program is gone by then.
+func newReleaseHost() *cobra.Command {
+	var data string
+	cmd := &cobra.Command{
+		Use:    "release-host",
+		Short:  "Remove a stopped server's bridges, rules, cgroups and kernel settings, unless it has machines or kept disks",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			identity := filepath.Join(data, "identity", "member.json")
+			if !anyFile(identity) {
+				return nil
+			}
+			cluster, err := clusterOf(identity)
+			if err != nil {
+				return err
+			}
+			return server.ReleaseHost(cmd.Context(), data, cluster)
+		},
+	}
+	cmd.Flags().StringVar(&data, "data", "/var/lib/provisionr", "data directory")
+	return cmd
+}
