@@ -40,6 +40,7 @@ func check(docs []*document, options Options, left *allowance) Problems {
 		}
 	}
 	if !left.stopped() {
+		checkMachineCount(docs)
 		checkSet(docs, options)
 	}
 	var all Problems

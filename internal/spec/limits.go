@@ -14,6 +14,8 @@ const (
 	maxBytes = 8 << 20
 	// maxObjects bounds the objects of a set, as the API does.
 	maxObjects = 1000
+	// maxMachines bounds the sizes of all pools, because even a plan creates their slots.
+	maxMachines = 100_000
 	// maxNodes and maxDepth bound a document after alias expansion.
 	maxNodes = 200_000
 	maxDepth = 64
@@ -34,6 +36,7 @@ func Limits() [][2]string {
 	return [][2]string{
 		{"A file, and a request to the API", fmt.Sprintf("%d MiB", maxBytes>>20)},
 		{"Objects in a request", fmt.Sprint(maxObjects)},
+		{"Machines of all pools in a request", fmt.Sprint(maxMachines)},
 		{"One document, with its aliases expanded", fmt.Sprintf("%d values, nested %d deep", maxNodes, maxDepth)},
 		{"What aliases and `extends` add to all files", fmt.Sprintf("%d values and %d MiB", maxAddedNodes, maxAddedBytes>>20)},
 		{"[Work of all templates](templates.md#limits)", fmt.Sprintf("%d operations, plus %d for each object", baseOperations, objectOperations)},
@@ -103,6 +106,17 @@ func (d *document) overBudget(path string) bool {
 		d.left.exceeded = true
 	}
 	return true
+}
+
+// checkMachineCount refuses the pool with which a manifest exceeds maxMachines.
+func checkMachineCount(docs []*document) {
+	total := 0
+	for _, d := range docs {
+		if total += int(min(d.object.GetPool().GetSpec().GetSize(), maxPoolSize)); total > maxMachines {
+			d.complain("spec.size", "apply fewer pools at a time", "brings the manifest to more than %d machines", maxMachines)
+			return
+		}
+	}
 }
 
 func tooManyObjects(file string) Problem {

@@ -31,10 +31,11 @@ func costlyManifests() map[string][2]string {
 	const workflow = "apiVersion: provisionr/v1\nkind: Workflow\nmetadata: {name: w}\nspec: {steps: [%s]}"
 	rules := "firewall: {rules: [{name: r, ports: &p [" + times(64, "1#,") + "], from: [any]}," + times(499, "{name: r#, ports: *p, from: [any]},") + "]}"
 	return map[string][2]string{
-		"templates of a pool":     {poolWith(0, "files: ["+times(20, idleLoop)+"]"), "too much work in total"},
+		"templates of a pool":     {strings.Replace(poolWith(0, "files: ["+times(20, idleLoop)+"]"), "size: 100", "size: 1", 1), "too much work in total"},
 		"templates of many pools": {times(20, poolWith("#", "files: ["+times(1, idleLoop)+"]")), "too much work in total"},
 		"templates of a workflow": {fmt.Sprintf(workflow, times(30, `{name: s#, tell: "{{range 499000}}{{end}}"},`)), "too much work in total"},
 		"too many files":          {poolWith(0, "files: ["+times(20, idleLoop)+"]") + poolWith(1, "files: ["+times(1001, idleLoop)+"]"), "has more than 1000 items"},
+		"machines":                {strings.ReplaceAll(times(11, poolWith("#", "")), "size: 100", "size: 10000"), "more than 100000 machines"},
 		"aliased text": {
 			poolWith(0, "files: [{path: /a, content: &a "+strings.Repeat("x", 100_000)+"},"+times(100, "{path: /f#, content: *a},")+"]"), "aliases and extends add",
 		},

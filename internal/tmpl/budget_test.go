@@ -37,7 +37,7 @@ func manyVariables() tmpl.Data {
 func TestEveryKindOfWorkCounts(t *testing.T) {
 	for name, text := range costly() {
 		// This allows for the loop's 400,000 steps alone.
-		budget := tmpl.Budget{Operations: 1_000_000}
+		budget := tmpl.Budget{Operations: 1_500_000}
 		if err := budget.Check(text, manyVariables()); !errors.Is(err, tmpl.ErrBudget) {
 			t.Errorf("%s: got %v, want %v", name, err, tmpl.ErrBudget)
 		}
@@ -45,7 +45,7 @@ func TestEveryKindOfWorkCounts(t *testing.T) {
 }
 
 func TestTemplatesShareABudget(t *testing.T) {
-	const text = "{{ range 6000 }}{{ end }}"
+	const text = "{{ range 2000 }}{{ end }}"
 	budget := tmpl.Budget{Operations: 10_000}
 	if _, err := budget.Text(text, tmpl.Run{}, nil); err != nil {
 		t.Fatal(err)

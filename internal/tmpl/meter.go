@@ -10,6 +10,7 @@ import (
 const (
 	parseCost = 200
 	callCost  = 5
+	loopCost  = 3
 	// bytesPerOperation is for bytes that are formatted or written, and comparedPerOperation for those that are only compared.
 	bytesPerOperation    = 16
 	comparedPerOperation = 1024
@@ -75,7 +76,7 @@ func (m *measure) add(node parse.Node, k *block, depth int) {
 	case *parse.RangeNode:
 		k.operations += callCost * (1 + m.entries) // A loop over a map sorts it first.
 		m.addAll(k, depth, n.Pipe, n.ElseList)
-		body := &block{steps: 1, operations: 1}
+		body := &block{steps: 1, operations: loopCost}
 		m.add(n.List, body, depth)
 		n.List.Nodes = append(m.mark(body), n.List.Nodes...)
 	case *parse.PipeNode:

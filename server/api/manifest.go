@@ -60,7 +60,10 @@ func (s *manifestService) plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
-	changes := plan(ctx, snapshot, after, objects)
+	changes, err := plan(ctx, snapshot, after, objects)
+	if err != nil {
+		return nil, err
+	}
 	// The changes carry the errors.
 	_ = s.ask(ctx, snapshot, after, objects, changes)
 	s.interrupts(ctx, snapshot, after, changes)
@@ -99,7 +102,10 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 		// Propose it anyway, so that a repeated request gets its original result.
 		after = snapshot
 	}
-	changes := plan(ctx, snapshot, after, objects)
+	changes, err := plan(ctx, snapshot, after, objects)
+	if err != nil {
+		return nil, err
+	}
 	if refused == nil {
 		if err := s.ask(ctx, snapshot, after, objects, changes); err != nil {
 			return nil, err
@@ -229,10 +235,13 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 }
 
 // plan describes the effect of applying the objects, given the states before and after.
-func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object) []*provisionrv1.Change {
+func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Change, error) {
 	var changes []*provisionrv1.Change
 	others := newNeighbours(ctx, snapshot, after)
 	for _, o := range objects {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
 		c := &provisionrv1.Change{Action: actionUpdate, Kind: spec.KindOf(o), Name: spec.Name(o)}
 		changes = append(changes, c)
 		before := present(snapshot, c.Kind, c.Name)
@@ -259,7 +268,7 @@ func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provi
 		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
 		others.describe(c, turnover)
 	}
-	return changes
+	return changes, nil
 }
 
 // knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.

@@ -42,19 +42,29 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 // checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
 func (b *base) checkOverlaps(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, asked []*inquiry) {
-	for _, q := range asked {
-		n := q.completed
-		if n == nil || len(q.change.Errors) > 0 {
-			continue
+	resolved := slices.DeleteFunc(slices.Clone(asked), func(q *inquiry) bool { return q.completed == nil || len(q.change.Errors) > 0 })
+	try := func(networks ...*inquiry) error {
+		with := slices.Clone(objects)
+		for _, q := range networks {
+			name := q.completed.GetMetadata().GetName()
+			with = slices.DeleteFunc(with, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
+			with = append(with, object(q.completed))
 		}
-		name := n.GetMetadata().GetName()
-		with := append(slices.DeleteFunc(slices.Clone(objects), func(o *provisionrv1.Object) bool {
-			return o.GetNetwork().GetMetadata().GetName() == name
-		}), object(n))
-		if _, err := b.Future(auth.CallerOf(ctx), applyObjects(snapshot, with)); err != nil {
+		_, err := b.Future(auth.CallerOf(ctx), applyObjects(snapshot, with))
+		if err == nil {
+			objects = with
+		}
+		return err
+	}
+	// Each try applies the whole request, so networks are tried one by one only to find those at fault.
+	if len(resolved) == 0 || try(resolved...) == nil {
+		return
+	}
+	for _, q := range resolved {
+		if err := ctx.Err(); err != nil {
+			q.fail(errs.KindOf(err), "cannot check for overlaps: %s", err)
+		} else if err := try(q); err != nil {
 			q.fail(errs.Invalid, "%s: addresses must be unique in a cluster; use another network, or set a distinct cidr and subnets on each", err)
-			continue
 		}
-		objects = with
 	}
 }
