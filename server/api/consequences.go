@@ -28,7 +28,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			have[m.GetSpec().GetIndex()] = m
 		}
 	}
-	respecified := before != nil && !state.SameButForSize(snapshot.CurrentRevision(before), future.CurrentRevision(then))
+	respecified := before != nil && reconfigured(snapshot, future, name)
 	var created, replaced, deleted int
 	line := func(verb string, index uint32) {
 		c.Machines = append(c.Machines, fmt.Sprintf("%s %s-%d", verb, name, index))
@@ -91,6 +91,12 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		c.Warnings = append(c.Warnings, warning)
 	}
 	return created+replaced+deleted > 0
+}
+
+// reconfigured reports whether a pool gets a generation that changes more than its size.
+func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
+	// The future has the present revision too, and says which secrets and settings it used.
+	return !state.SameButForSize(future.CurrentRevision(snapshot.Pool(pool)), future.CurrentRevision(future.Pool(pool)))
 }
 
 func deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {

@@ -27,7 +27,7 @@ func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state
 			continue
 		}
 		pool := after.Pool(c.Name)
-		if state.SameButForSize(snapshot.CurrentRevision(snapshot.Pool(c.Name)), after.CurrentRevision(pool)) {
+		if !reconfigured(snapshot, after, c.Name) {
 			continue
 		}
 		e := &estimate{pool: pool, machines: map[string][]string{}}

@@ -247,13 +247,14 @@ func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provi
 		before := present(snapshot, c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
 		if p := before.GetPool(); p != nil {
-			then := after.CurrentRevision(after.Pool(c.Name))
-			c.Fields, c.Warnings = append(c.Fields, secretFields(snapshot, snapshot.CurrentRevision(p), then)...), keptSecrets(after, then)
+			now, then := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
+			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, now, then), settingsFields(snapshot, after, now, then))
+			c.Warnings = keptSecrets(after, then)
 		}
 		switch {
 		case before == nil:
 			c.Action = actionCreate
-		case len(c.Fields) == 0:
+		case len(c.Fields) == 0 && !others.catchUpWith(c):
 			c.Action = actionNone
 			continue
 		}

@@ -120,7 +120,7 @@ func (n *neighbours) describe(c *provisionrv1.Change, turnover bool) {
 	case "Pool":
 		n.changePool(c, turnover)
 	case "Network":
-		n.changeShared(c, func(p *provisionrv1.Pool) bool { return n.after.NetworkOf(p).GetMetadata().GetName() == c.Name })
+		n.changeShared(c, n.within(c.Name))
 		n.changeOrigins(c)
 	case "Vpn":
 		n.changeShared(c, func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == c.Name })
@@ -165,14 +165,32 @@ func (n *neighbours) losePool(pool *provisionrv1.Pool, c *provisionrv1.Change) {
 	c.Losses = distinct(c.Losses)
 }
 
-// changeShared describes a change of settings that the pools in a network or VPN take from it.
+func (n *neighbours) within(network string) func(*provisionrv1.Pool) bool {
+	return func(p *provisionrv1.Pool) bool { return n.after.NetworkOf(p).GetMetadata().GetName() == network }
+}
+
+// catchUpWith reports whether a change is of a network that has a pool with earlier settings. Applying it ends that.
+func (n *neighbours) catchUpWith(c *provisionrv1.Change) bool {
+	return c.Kind == "Network" && slices.ContainsFunc(n.existing(n.within(c.Name)), n.getsSettings)
+}
+
+// getsSettings reports whether a pool gets other settings of its network as a new generation.
+func (n *neighbours) getsSettings(pool string) bool {
+	return reconfigured(n.before, n.after, pool) && len(settingsFields(n.before, n.after,
+		n.before.CurrentRevision(n.before.Pool(pool)), n.after.CurrentRevision(n.after.Pool(pool)))) > 0
+}
+
+// changeShared describes a change of a network or VPN to the pools in it.
 func (n *neighbours) changeShared(c *provisionrv1.Change, within func(*provisionrv1.Pool) bool) {
-	if !slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return strings.HasPrefix(f.GetPath(), "spec.") }) {
-		return
-	}
+	respecified := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return strings.HasPrefix(f.GetPath(), "spec.") })
 	for _, pool := range n.existing(within) {
 		n.compare(c, pool)
-		c.Effects = append(c.Effects, n.line(c, pool, "all machines get the new settings at once, without a first wave or approval"))
+		switch generation := n.after.Pool(pool).GetMetadata().GetGeneration(); {
+		case c.Kind == "Network" && n.getsSettings(pool):
+			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as generation %d", generation)))
+		case respecified:
+			c.Effects = append(c.Effects, n.line(c, pool, "the new settings apply at once, without a first wave or approval"))
+		}
 	}
 }
 

@@ -4,10 +4,13 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/desired"
 )
 
 func (c *cluster) planned(req *provisionrv1.PlanRequest) *provisionrv1.Change {
@@ -102,4 +105,33 @@ func TestPlanListsEveryMachine(t *testing.T) {
 	if got := len(c.planned(applying(pool("web", 180))).Machines); got != 180 {
 		t.Errorf("%d lines for 180 machines", got)
 	}
+}
+
+// A network's settings change machines, so they take the way of any other change.
+func TestNetworkSettingsRollOutAndCanBeUndone(t *testing.T) {
+	c := newCluster(t)
+	c.commit(c.poolWith("web", ""))
+	id := c.running("web", 1)
+	c.phase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+	proxied := c.objectWith("Network", "local", "cidr: 10.88.0.0/24, provider: local, gateway: 10.88.0.1, managed: true, httpProxy: 'http://10.88.0.9:3128'")
+	proxy := func(compiler *desired.Compiler) string {
+		compiled, err := compiler.Preview(c.store.Read(), id)
+		c.ok(err)
+		var machine agentv1.MachineComponent
+		c.ok(proto.Unmarshal(compiled.Components[0].Body, &machine))
+		return machine.GetHttpProxy()
+	}
+	sameLines(t, "effects", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as generation 2")
+
+	c.commit(proxied)
+	if now, next := proxy(&desired.Compiler{}), proxy(&desired.Compiler{Newest: true}); now != "" || next != "http://10.88.0.9:3128" {
+		t.Errorf("the machine has the proxy %q before its wave and %q in it", now, next)
+	}
+
+	undone, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1})
+	c.ok(err)
+	if got := proxy(&desired.Compiler{Newest: true}); got != "" || undone.Change.Fields[0].Path != "network.httpProxy" {
+		t.Errorf("after the undo %v the proxy is %q", undone.Change, got)
+	}
+	sameLines(t, "effects of the same network again", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as generation 4")
 }

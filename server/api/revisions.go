@@ -3,11 +3,13 @@ package api
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"google.golang.org/protobuf/proto"
 )
 
 // revisions returns a pool's stored revisions, oldest first. It includes the current one even if the pool predates revisions.
@@ -64,6 +66,9 @@ func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
 	for _, name := range state.ChangedSecrets(from, to) {
 		changes = append(changes, "secret "+name)
 	}
+	if !proto.Equal(from.GetNetwork(), to.GetNetwork()) {
+		changes = append(changes, "network settings")
+	}
 	return changes
 }
 
@@ -71,7 +76,19 @@ func fieldsBetween(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []
 	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
 		return object(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
 	}
-	return append(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to)...)
+	return slices.Concat(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to))
+}
+
+// settingsFields describes how the network's settings differ between two revisions of a pool, each of its own state.
+func settingsFields(before, after *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
+	settings := func(s *state.Snapshot, r *provisionrv1.Revision) *provisionrv1.Object {
+		return object(&provisionrv1.Network{Spec: state.Settings(r, s.NetworkOf(s.Pool(r.GetPool())))})
+	}
+	fields := spec.Diff(settings(before, from), settings(after, to))
+	for _, f := range fields {
+		f.Path = "network" + strings.TrimPrefix(f.Path, "spec")
+	}
+	return fields
 }
 
 func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {

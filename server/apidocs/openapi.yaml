@@ -11490,6 +11490,9 @@ components:
         generation:
           pattern: ^-?[0-9]+$
           type: string
+        network:
+          $ref: '#/components/schemas/NetworkSpec'
+          description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
         pool:
           type: string
         proven:
@@ -11576,6 +11579,11 @@ components:
               type: string
             - type: integer
             - type: "null"
+        network:
+          anyOf:
+            - $ref: '#/components/schemas/NetworkSpecInput'
+            - type: "null"
+          description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
         pool:
           type:
             - string

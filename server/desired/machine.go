@@ -19,13 +19,14 @@ const purposeSSH = "ssh"
 
 func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.MachineComponent {
 	spec := m.GetSpec()
-	network := v.s.Network(spec.GetNetwork()).GetSpec()
+	network := v.s.Network(spec.GetNetwork())
+	settings := state.Settings(v.s.CurrentRevision(pool), network)
 	c := &agentv1.MachineComponent{
 		MachineId: m.GetMetadata().GetName(), Name: spec.GetSlot(), Fqdn: spec.GetFqdn(), Index: spec.GetIndex(), Pool: spec.GetPool(),
-		Cidr:       network.GetCidr(),
+		Cidr:       network.GetSpec().GetCidr(),
 		NtpServers: pool.GetSpec().GetNtp().GetServers(), NtpPools: pool.GetSpec().GetNtp().GetPools(),
-		HttpProxy: network.GetHttpProxy(), ProxyEnvironment: network.GetProxyEnvironment(), NoProxy: network.GetNoProxy(),
-		PackageMirrors: maps.Clone(network.GetPackageMirrors()),
+		HttpProxy: settings.GetHttpProxy(), ProxyEnvironment: settings.GetProxyEnvironment(), NoProxy: settings.GetNoProxy(),
+		PackageMirrors: maps.Clone(settings.GetPackageMirrors()),
 		DnsServers:     v.dnsServers(spec.GetNetwork()),
 		Zones:          v.origins,
 		Os:             &agentv1.OperatingSystem{Distribution: spec.GetOs().GetDistribution(), Release: spec.GetOs().GetRelease()},
@@ -36,7 +37,7 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 	}
 	_, c.Domain, _ = strings.Cut(c.Fqdn, ".")
 	if len(c.NtpServers) == 0 && len(c.NtpPools) == 0 {
-		c.NtpServers = network.GetNtpServers()
+		c.NtpServers = settings.GetNtpServers()
 	}
 	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 {
 		c.Address = addrs[0].String()

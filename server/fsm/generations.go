@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -21,6 +22,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	next := &provisionrv1.Revision{
 		Pool: name, Generation: generation, Spec: pool.GetSpec(), At: a.now, Caller: a.request.GetCaller(),
 		Undo: a.request.GetCommand().GetApplyObjects().GetUndo(), Secrets: a.earlierSecrets(present, pool.GetSpec()),
+		Network: a.earlierSettings(present, pool),
 	}
 	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}
 	pool.Rollout = r
@@ -40,6 +42,18 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	a.Put(next)
 	a.forgetRevisions(pool)
+}
+
+// nextGeneration starts a generation with the same spec, because something else that its machines depend on has changed.
+func (a *applier) nextGeneration(present *provisionrv1.Pool, why string) *errs.Error {
+	pool := proto.CloneOf(present)
+	pool.Metadata.Generation++
+	pool.Metadata.Version = a.version
+	if err := a.replacePool(present, pool, 0); err != nil {
+		return err
+	}
+	a.event("PoolChanged", why, false, pool.GetMetadata().GetName(), nil)
+	return nil
 }
 
 // recordRevision stores the current revision of a pool that predates revisions.
@@ -80,7 +94,7 @@ func (a *applier) needsTrial(present *provisionrv1.Pool, next *provisionrv1.Revi
 }
 
 // continueRollout carries over to a new generation what nobody asked to end. One that changes nothing on machines, such as a resize,
-// keeps the halt, the approval and the first waves. A secret's new value may correct a failure, but does not overrule an abort.
+// keeps the halt, the approval and the first waves. A change of a secret or network may correct a failure, but does not overrule an abort.
 func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provisionrv1.Revision) {
 	before, r, current := present.GetRollout(), pool.Rollout, a.CurrentRevision(present)
 	aborted := before.GetHalted() != "" && before.GetFailed() == ""
@@ -89,7 +103,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 		return
 	}
 	if !state.SameOnMachines(current, next) {
-		if aborted && a.request.GetCommand().GetPutSecret() != nil {
+		if aborted && next.GetUndo() == nil && proto.Equal(current.GetSpec(), next.GetSpec()) {
 			r.Halted = before.GetHalted()
 		}
 		return

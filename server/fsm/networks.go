@@ -14,6 +14,7 @@ import (
 func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Network(name)
+	byUser := wanted.GetWritten() == nil
 	wanted = a.withProviderValues(present, wanted)
 	what, m, err := a.merge("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
 	if err != nil || what == unchanged {
@@ -36,6 +37,9 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 		if err := a.keepsAddresses(present, wanted, parsed); err != nil {
 			return err
 		}
+	}
+	if byUser && present != nil {
+		a.pinSettings(present, wanted)
 	}
 	a.Put(&provisionrv1.Network{
 		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Written: wanted.GetWritten(),

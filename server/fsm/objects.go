@@ -75,6 +75,9 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 			}
 		}
 	}
+	if err := a.rollOutSettings(); err != nil {
+		return err
+	}
 	for _, check := range a.checks {
 		if err := check(); err != nil {
 			return err

@@ -21,8 +21,9 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	if wanted.GetSpec() == nil {
 		return errs.New(errs.Invalid, "pool %s has no spec", clip(name, maxName))
 	}
+	current := a.CurrentRevision(present)
 	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) &&
-		maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), a.CurrentRevision(present).GetSecrets())
+		maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets()) && proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
 	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
 	if err != nil || what == unchanged {
 		return err

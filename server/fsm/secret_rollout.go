@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -91,14 +89,10 @@ func (a *applier) rollOutSecret(name string) *errs.Error {
 		if a.CurrentRevision(present).GetSecrets()[name] == 0 || present.GetMetadata().GetDeleted() != nil {
 			continue
 		}
-		pool := proto.CloneOf(present)
-		pool.Metadata.Generation++
-		pool.Metadata.Version = a.version
-		if err := a.replacePool(present, pool, 0); err != nil {
+		why := fmt.Sprintf("secret %s changed: pool %s gets revision %d", name, present.GetMetadata().GetName(), a.Secret(name).GetRevision())
+		if err := a.nextGeneration(present, why); err != nil {
 			return err
 		}
-		poolName := pool.GetMetadata().GetName()
-		a.event("PoolChanged", fmt.Sprintf("secret %s changed: pool %s gets revision %d", name, poolName, a.Secret(name).GetRevision()), false, poolName, nil)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -73,7 +74,7 @@ func (s *Snapshot) UndoTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
 
 // Differs reports whether going back from the current revision to an earlier one would change the pool.
 func (s *Snapshot) Differs(current, earlier *provisionrv1.Revision) bool {
-	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) ||
+	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) || !proto.Equal(current.GetNetwork(), earlier.GetNetwork()) ||
 		!proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
 }
 
@@ -116,16 +117,31 @@ func (s *Snapshot) PoolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	return s.PoolAt(p, Wanted(p, m))
 }
 
-// SameOnMachines reports whether two revisions give machines the same spec and the same values of secrets.
+// SameOnMachines reports whether two revisions give machines the same spec, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
-	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && SameForMachines(a.GetSpec(), b.GetSpec())
+	return sameInputs(a, b) && SameForMachines(a.GetSpec(), b.GetSpec())
 }
 
 // SameButForSize reports whether two revisions differ at most in their size.
 func SameButForSize(a, b *provisionrv1.Revision) bool {
 	resized := ShallowCopy(a.GetSpec())
 	resized.Size = b.GetSpec().GetSize()
-	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(resized, b.GetSpec())
+	return sameInputs(a, b) && proto.Equal(resized, b.GetSpec())
+}
+
+// sameInputs compares what two revisions take from other objects.
+func sameInputs(a, b *provisionrv1.Revision) bool {
+	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(a.GetNetwork(), b.GetNetwork())
+}
+
+// Settings returns the part of a network that machines converge to: time sources, proxy and mirrors. They are those of a revision of a
+// pool, or the current ones if that is nil.
+func Settings(r *provisionrv1.Revision, n *provisionrv1.Network) *provisionrv1.NetworkSpec {
+	s := cmp.Or(r.GetNetwork(), n.GetSpec())
+	return &provisionrv1.NetworkSpec{
+		NtpServers: s.GetNtpServers(), HttpProxy: s.GetHttpProxy(), ProxyEnvironment: s.GetProxyEnvironment(), NoProxy: s.GetNoProxy(),
+		PackageMirrors: s.GetPackageMirrors(),
+	}
 }
 
 // SameForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.

@@ -673,7 +673,9 @@ type Revision struct {
 	// The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
 	Secrets map[string]uint64 `protobuf:"bytes,20,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// How many of the generations that follow only changed the size, and are not kept.
-	Resizes       uint64 `protobuf:"varint,21,opt,name=resizes,proto3" json:"resizes,omitempty"`
+	Resizes uint64 `protobuf:"varint,21,opt,name=resizes,proto3" json:"resizes,omitempty"`
+	// The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
+	Network       *NetworkSpec `protobuf:"bytes,22,opt,name=network,proto3" json:"network,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -769,6 +771,13 @@ func (x *Revision) GetResizes() uint64 {
 		return x.Resizes
 	}
 	return 0
+}
+
+func (x *Revision) GetNetwork() *NetworkSpec {
+	if x != nil {
+		return x.Network
+	}
+	return nil
 }
 
 // Undo says why a generation was rolled back.
@@ -2325,7 +2334,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
 	"\amachine\x18\x03 \x01(\tR\amachine\x128\n" +
-	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xaf\x03\n" +
+	"\tcompleted\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcompleted\"\xeb\x03\n" +
 	"\bRevision\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -2337,7 +2346,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06proven\x18\x06 \x01(\bR\x06proven\x12-\n" +
 	"\x04undo\x18\a \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12D\n" +
 	"\asecrets\x18\x14 \x03(\v2$.provisionr.v1.Revision.SecretsEntryB\x04\xb0\xed\x18\x06R\asecrets\x12\x1e\n" +
-	"\aresizes\x18\x15 \x01(\x04B\x04\xb0\xed\x18\x06R\aresizes\x1a:\n" +
+	"\aresizes\x18\x15 \x01(\x04B\x04\xb0\xed\x18\x06R\aresizes\x12:\n" +
+	"\anetwork\x18\x16 \x01(\v2\x1a.provisionr.v1.NetworkSpecB\x04\xb0\xed\x18\x06R\anetwork\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"t\n" +
@@ -2550,28 +2560,29 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
 	(*Failure)(nil),               // 27: provisionr.v1.Failure
 	(*Caller)(nil),                // 28: provisionr.v1.Caller
-	(*Repository)(nil),            // 29: provisionr.v1.Repository
-	(*Package)(nil),               // 30: provisionr.v1.Package
-	(*File)(nil),                  // 31: provisionr.v1.File
-	(*UserAccount)(nil),           // 32: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 33: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 34: provisionr.v1.Firewall
-	(*Service)(nil),               // 35: provisionr.v1.Service
-	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
-	(*Jobs)(nil),                  // 37: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 38: provisionr.v1.Scaling
-	(*Download)(nil),              // 39: provisionr.v1.Download
-	(*Group)(nil),                 // 40: provisionr.v1.Group
-	(*Ssh)(nil),                   // 41: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 42: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 43: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 44: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 45: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 46: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 47: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 48: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 49: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 50: provisionr.v1.Check
+	(*NetworkSpec)(nil),           // 29: provisionr.v1.NetworkSpec
+	(*Repository)(nil),            // 30: provisionr.v1.Repository
+	(*Package)(nil),               // 31: provisionr.v1.Package
+	(*File)(nil),                  // 32: provisionr.v1.File
+	(*UserAccount)(nil),           // 33: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 34: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 35: provisionr.v1.Firewall
+	(*Service)(nil),               // 36: provisionr.v1.Service
+	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
+	(*Jobs)(nil),                  // 38: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 39: provisionr.v1.Scaling
+	(*Download)(nil),              // 40: provisionr.v1.Download
+	(*Group)(nil),                 // 41: provisionr.v1.Group
+	(*Ssh)(nil),                   // 42: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 43: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 44: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 45: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 46: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 47: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 48: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 49: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 50: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 51: provisionr.v1.Check
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	24, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
@@ -2596,52 +2607,53 @@ var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	28, // 19: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
 	8,  // 20: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
 	21, // 21: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	27, // 22: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	11, // 23: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	12, // 24: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	14, // 25: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	15, // 26: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	29, // 27: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	30, // 28: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	31, // 29: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	32, // 30: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	33, // 31: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	34, // 32: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	35, // 33: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	22, // 34: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	16, // 35: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	36, // 36: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	36, // 37: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	37, // 38: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	38, // 39: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	17, // 40: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	18, // 41: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	39, // 42: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	40, // 43: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	41, // 44: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	23, // 45: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	42, // 46: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	43, // 47: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	44, // 48: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	45, // 49: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	46, // 50: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	47, // 51: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	48, // 52: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	10, // 53: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	49, // 54: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	50, // 55: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	13, // 56: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	13, // 57: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	36, // 58: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	36, // 59: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	36, // 60: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	20, // 61: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	27, // 62: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	29, // 22: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	27, // 23: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	11, // 24: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	12, // 25: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	14, // 26: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	15, // 27: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	30, // 28: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	31, // 29: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	32, // 30: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	33, // 31: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	34, // 32: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	35, // 33: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	36, // 34: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	22, // 35: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	16, // 36: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	37, // 37: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	37, // 38: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	38, // 39: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	39, // 40: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	17, // 41: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	18, // 42: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	40, // 43: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	41, // 44: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	42, // 45: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	23, // 46: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	43, // 47: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	44, // 48: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	45, // 49: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	46, // 50: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	47, // 51: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	48, // 52: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	49, // 53: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	10, // 54: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	50, // 55: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	51, // 56: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	13, // 57: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	13, // 58: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	37, // 59: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	37, // 60: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	37, // 61: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	20, // 62: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	27, // 63: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }

@@ -1,0 +1,78 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// pinSettings makes the revisions of a network's pools keep the settings they have, because the network is about to get others.
+func (a *applier) pinSettings(present, next *provisionrv1.Network) {
+	coming := state.Settings(nil, next)
+	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), coming) {
+		return
+	}
+	for _, pool := range slices.Collect(a.Pools()) {
+		if a.networkName(pool) != present.GetMetadata().GetName() {
+			continue
+		}
+		a.recordRevision(pool)
+		for _, r := range slices.Collect(a.Revisions(pool.GetMetadata().GetName())) {
+			r = state.ShallowCopy(r)
+			if r.Network = state.Settings(r, present); proto.Equal(r.Network, coming) {
+				r.Network = nil
+			}
+			a.Put(r)
+		}
+	}
+}
+
+func (a *applier) networkName(p *provisionrv1.Pool) string {
+	return a.NetworkOf(p).GetMetadata().GetName()
+}
+
+// rollOutSettings gives a new generation to each pool that has earlier settings of a network in the request. It runs after the
+// request's pools are written, so that a pool among them gets one generation for both changes.
+func (a *applier) rollOutSettings() *errs.Error {
+	applied := a.appliedNetworks()
+	if len(applied) == 0 {
+		return nil
+	}
+	for _, pool := range slices.Collect(a.Pools()) {
+		network := a.networkName(pool)
+		if a.CurrentRevision(pool).GetNetwork() == nil || pool.GetMetadata().GetDeleted() != nil || !slices.Contains(applied, network) {
+			continue
+		}
+		if err := a.nextGeneration(pool, fmt.Sprintf("pool %s gets the settings of network %s", pool.GetMetadata().GetName(), network)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// appliedNetworks names those that the request writes for a user, as opposed to a provider that completes them.
+func (a *applier) appliedNetworks() (names []string) {
+	for _, o := range a.request.GetCommand().GetApplyObjects().GetObjects() {
+		if n := o.GetNetwork(); n != nil && n.GetWritten() == nil {
+			names = append(names, n.GetMetadata().GetName())
+		}
+	}
+	return names
+}
+
+// earlierSettings returns the network's settings that a pool's next generation keeps, or nil if it gets the current ones. Only an
+// undo, or applying the network, changes them.
+func (a *applier) earlierSettings(present, next *provisionrv1.Pool) *provisionrv1.NetworkSpec {
+	undoneTo := a.Revision(present.GetMetadata().GetName(), a.request.GetCommand().GetApplyObjects().GetUndo().GetTo())
+	kept := cmp.Or(undoneTo, a.CurrentRevision(present)).GetNetwork()
+	if kept == nil || a.networkName(next) != a.networkName(present) || slices.Contains(a.appliedNetworks(), a.networkName(next)) {
+		return nil
+	}
+	return kept
+}
