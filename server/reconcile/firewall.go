@@ -11,11 +11,24 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reach"
 	"github.com/provisionr/provisionr/server/state"
+	"google.golang.org/protobuf/proto"
 )
 
-// FirewallOf compiles a pool's firewall group, which never allows more than the machines' own firewall. The network need not be applied
-// yet. The result is deterministic.
+// FirewallOf compiles a pool's firewall group. The pool and network need not be applied yet. The result is deterministic.
+//
+// The group is in front of all machines, so it also admits what the settled generation does. Otherwise a removed rule would cut off the
+// machines that a first wave, a pause or a missing approval protects. Their own firewalls keep out what only the newer one admits.
 func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) provider.Firewall {
+	out := groupOf(s, pool, network)
+	if settled := s.PoolAt(pool, state.Wanted(pool, nil)); !proto.Equal(settled.GetSpec().GetFirewall(), pool.GetSpec().GetFirewall()) {
+		earlier := groupOf(s, settled, network).Rules
+		out.Rules = append(out.Rules, slices.DeleteFunc(earlier, func(r provider.FirewallRule) bool { return slices.Contains(out.Rules, r) })...)
+	}
+	return out
+}
+
+// groupOf compiles the group for one generation. It never allows more than the firewall of that generation's machines.
+func groupOf(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) provider.Firewall {
 	out := provider.Firewall{
 		ClusterID: s.Cluster().GetId(), ClusterName: s.Cluster().GetName(), Pool: pool.GetMetadata().GetName(), Network: network,
 		Labels: labelsOf(s, state.ProviderName(pool), pool.GetMetadata()),

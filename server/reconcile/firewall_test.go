@@ -58,3 +58,30 @@ func TestFirewallOf(t *testing.T) {
 		})
 	}
 }
+
+func TestGroupKeepsARemovedRuleUntilTheLastWave(t *testing.T) {
+	sshFrom := func(from string) *provisionrv1.PoolSpec {
+		return &provisionrv1.PoolSpec{Firewall: &provisionrv1.Firewall{SshFrom: []string{from}}}
+	}
+	store := state.New()
+	tx := store.Begin()
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: sshFrom("192.0.2.1")})
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	for settled, want := range map[uint64][]string{1: {"192.0.2.2/32", "192.0.2.1/32"}, 2: {"192.0.2.2/32"}} {
+		web := &provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2}, Spec: sshFrom("192.0.2.2"), Rollout: &provisionrv1.Rollout{Settled: settled},
+		}
+		var got []string
+		for _, r := range reconcile.FirewallOf(store.Read(), web, nil).Rules {
+			if r.First == 22 {
+				got = append(got, r.From.String())
+			}
+		}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("ssh while generation %d is settled (-want +got):\n%s", settled, diff)
+		}
+	}
+}
