@@ -84,3 +84,15 @@ func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
 		t.Errorf("%d steps: %v", len(steps), steps)
 	}
 }
+
+func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
+	m := degraded()
+	m.Status.Phase, m.Status.Deadline = provisionrv1.Phase_PHASE_UNREACHABLE, at(9)
+	var got []string
+	for _, r := range Machine(state.New().Read(), m).Remedies {
+		got = append(got, strings.Fields(r.Command)[1])
+	}
+	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "machine"}, got); diff != "" {
+		t.Error(diff)
+	}
+}
