@@ -82,7 +82,7 @@ const (
 	Say Op = "say"
 )
 
-// Action is one step. Repeating it is harmless.
+// Action is one step. Repeating it is harmless, or, for Restart, refused.
 type Action struct {
 	Op         Op
 	Provider   string

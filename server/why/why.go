@@ -152,7 +152,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			all = append(all, remedy("rollout pause "+pool, "holds its restart and replacement for as long as it runs"))
 		}
 		if !status.GetStillServes() {
-			all = append(all, audit, replace)
+			// A request to replace it would wait for its agent.
+			all = append(all, audit, remedy("delete machine "+id, "replaces it now; its data is lost, except on kept disks"))
 		}
 		return all
 	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():

@@ -92,7 +92,7 @@ func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
 	for _, r := range Machine(state.New().Read(), m).Remedies {
 		got = append(got, strings.Fields(r.Command)[1])
 	}
-	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "machine"}, got); diff != "" {
+	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "delete"}, got); diff != "" {
 		t.Error(diff)
 	}
 }
