@@ -29,14 +29,24 @@ type Traffic struct {
 //
 // Each connection is listed once, under the widest source that gains it. If a rule for 10.0.0.0/8 becomes a rule for any, the
 // source is Any although 10.0.0.0/8 gains nothing, and a pool is listed only for what its addresses do not gain anyway.
-func Gained(from, to Side) (gained []Traffic) {
+//
+// It returns false for policies with thousands of different sources and of ports at once.
+func Gained(from, to Side) (gained []Traffic, ok bool) {
 	for _, protocol := range []Protocol{TCP, UDP} {
 		c := comparison{protocol: protocol, parts: slices.Concat(from.Policy, to.Policy).Ports(protocol)}
 		c.from, c.to = c.compile(from), c.compile(to)
-		gained = append(gained, c.gained()...)
+		senders := c.senders()
+		ranges := c.ranges(senders)
+		if (1+len(senders))*len(ranges)*(1+len(c.parts)/64) > maxWork {
+			return nil, false
+		}
+		gained = append(gained, c.gained(senders, ranges)...)
 	}
-	return gained
+	return gained, true
 }
+
+// maxWork bounds the combinations of sender, range and 64 port ranges, to about a quarter of a second.
+const maxWork = 500_000
 
 // comparison compares two policies for one protocol. A set of ports is a number with one bit for each of the parts.
 type comparison struct {
@@ -63,7 +73,13 @@ func (v verdict) admitted() *big.Int { return minus(v.allow, v.drop) }
 // none is the empty set, for which nil stands too. Sets are never changed once made.
 var none = new(big.Int)
 
-func union(a, b *big.Int) *big.Int { return new(big.Int).Or(cmp.Or(a, none), cmp.Or(b, none)) }
+func union(a, b *big.Int) *big.Int {
+	if a == nil || b == nil {
+		return cmp.Or(a, b, none) // The sources of a rule share its set.
+	}
+	return new(big.Int).Or(a, b)
+}
+
 func minus(a, b *big.Int) *big.Int { return new(big.Int).AndNot(cmp.Or(a, none), cmp.Or(b, none)) }
 
 func (c *comparison) compile(side Side) compiled {
@@ -135,14 +151,12 @@ type region struct {
 	listed *big.Int
 }
 
-func (c *comparison) gained() (all []Traffic) {
+func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traffic) {
 	list := func(s Source, ports *big.Int) {
 		if ports.Sign() != 0 {
 			all = append(all, Traffic{Protocol: c.protocol, Ports: c.portsOf(ports), Source: s})
 		}
 	}
-	senders := c.senders()
-	ranges := c.ranges(senders)
 	var regions, around []region
 	for i, p := range ranges {
 		for len(around) > 0 && !around[len(around)-1].Overlaps(p) {

@@ -30,6 +30,27 @@ func sideOf(t rapid.TB, rules ...string) firewall.Side {
 	return firewall.Side{Policy: f.Policy(firewalltest.Own), World: firewalltest.World("web"), VPN: netip.MustParsePrefix(firewalltest.VPN)}
 }
 
+func gained(t rapid.TB, from, to firewall.Side) []firewall.Traffic {
+	all, ok := firewall.Gained(from, to)
+	if !ok {
+		t.Fatal("the policies were not compared")
+	}
+	return all
+}
+
+func TestGainedGivesUpOnTheLargestPolicies(t *testing.T) {
+	var rules []string
+	for i := range 2000 {
+		rules = append(rules, fmt.Sprintf("%d 10.1.%d.%d machine:near-%d", 2*i+1, i/250, i%250, i+1))
+	}
+	if _, ok := firewall.Gained(sideOf(t), sideOf(t, rules...)); ok {
+		t.Error("2,000 ports, addresses and machines were compared")
+	}
+	if got := len(gained(t, sideOf(t), sideOf(t, rules[:200]...))); got != 400 {
+		t.Errorf("200 rules with two sources each gain %d things", got)
+	}
+}
+
 func TestGained(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"a wider source", "80 10.0.0.0/8", "80 any", "[80] any"},
@@ -44,7 +65,7 @@ func TestGained(t *testing.T) {
 		{"one address family", "80 0.0.0.0/0", "80 any", "[80] ::/0"},
 	} {
 		var got []string
-		for _, g := range firewall.Gained(sideOf(t, strings.Split(c.from, "; ")...), sideOf(t, strings.Split(c.to, "; ")...)) {
+		for _, g := range gained(t, sideOf(t, strings.Split(c.from, "; ")...), sideOf(t, strings.Split(c.to, "; ")...)) {
 			got = append(got, fmt.Sprint(g.Ports, " ", g.Source))
 		}
 		if diff := cmp.Diff(c.want, strings.Join(got, "; ")); diff != "" {
@@ -72,7 +93,7 @@ func TestGainedMissesNoPacket(t *testing.T) {
 			return ok && !r.Drop
 		}
 		var listed firewall.Policy
-		for _, g := range firewall.Gained(from, to) {
+		for _, g := range gained(t, from, to) {
 			listed = append(listed, firewall.Rule{Protocol: g.Protocol, Ports: g.Ports, From: []firewall.Source{g.Source}})
 		}
 		for _, p := range packets {
@@ -85,7 +106,7 @@ func TestGainedMissesNoPacket(t *testing.T) {
 		shuffled := to
 		shuffled.Policy = slices.Clone(to.Policy)
 		slices.Reverse(shuffled.Policy)
-		if same := firewall.Gained(to, shuffled); same != nil {
+		if same := gained(t, to, shuffled); same != nil {
 			t.Fatalf("the same rules gain %v", same)
 		}
 	})

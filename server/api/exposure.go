@@ -33,23 +33,27 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	if errBefore != nil || errAfter != nil {
 		return nil // Validation refuses such rules.
 	}
-	say := func(format string, all []firewall.Traffic) {
+	say := func(format string, from, to firewall.Side) {
+		all, ok := firewall.Gained(from, to)
+		if !ok {
+			lost.add("the firewall has too many sources and ports to compare: this change may open or close something")
+		}
 		for _, t := range all {
 			lost.add(format, portsOf(t), n.sourceName(t.Source))
 		}
 	}
-	say("%s is opened to %s", firewall.Gained(oldIn, newIn))
-	say("%s is no longer open to %s", firewall.Gained(newIn, oldIn))
+	say("%s is opened to %s", oldIn, newIn)
+	say("%s is no longer open to %s", newIn, oldIn)
 	switch wasFree, isFree := before.GetDisabled() || len(before.GetEgress()) == 0, len(now.GetEgress()) == 0; {
 	case isFree && !wasFree:
 		lost.add("all egress rules are removed: the machines can connect anywhere")
 	case wasFree && !isFree:
 		lost.add("the machines can connect only where the egress rules allow")
 	default:
-		say("the machines can now connect to %[2]s on %[1]s", firewall.Gained(oldOut, newOut))
-		say("the machines can no longer connect to %[2]s on %[1]s", firewall.Gained(newOut, oldOut))
+		say("the machines can now connect to %[2]s on %[1]s", oldOut, newOut)
+		say("the machines can no longer connect to %[2]s on %[1]s", newOut, oldOut)
 	}
-	return lost
+	return distinct(lost)
 }
 
 // portsOf returns a text such as "tcp 80,8000-8010".

@@ -36,8 +36,9 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 		q.warn("its firewall group at %s differs from the manifest; the servers correct that within ten minutes, with or without an apply", name)
 		return
 	}
+	had := was.Texts()
 	for _, rule := range plan.Remove {
-		if !was.Has(rule) {
+		if !had[rule] {
 			q.change.Losses = append(q.change.Losses, fmt.Sprintf("%q is removed from its firewall group at %s; no manifest had that rule", rule, name))
 		}
 	}

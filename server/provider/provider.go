@@ -187,9 +187,13 @@ func (f Firewall) Pools() []string {
 	return pools
 }
 
-// Has reports whether a rule of a [FirewallPlan] is one of the firewall's.
-func (f Firewall) Has(rule string) bool {
-	return slices.ContainsFunc(f.Rules, func(r FirewallRule) bool { return r.String() == rule })
+// Texts returns the set of the rules, as a [FirewallPlan] writes them.
+func (f Firewall) Texts() map[string]bool {
+	texts := make(map[string]bool, len(f.Rules))
+	for _, r := range f.Rules {
+		texts[r.String()] = true
+	}
+	return texts
 }
 
 // FirewallPlan is the difference between a group and a [Firewall].

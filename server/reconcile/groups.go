@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -208,13 +209,14 @@ func (c caller) ensureFirewall(ctx context.Context, a Action) result {
 // no previous one, and reports every removal.
 func manualChanges(plan provider.FirewallPlan, previous *provider.Firewall) string {
 	var undone []string
+	had := cmp.Or(previous, &provider.Firewall{}).Texts()
 	for _, rule := range plan.Remove {
-		if previous == nil || !previous.Has(rule) {
+		if !had[rule] {
 			undone = append(undone, fmt.Sprintf("removed %q", rule))
 		}
 	}
 	for _, rule := range plan.Add {
-		if previous != nil && previous.Has(rule) {
+		if had[rule] {
 			undone = append(undone, fmt.Sprintf("restored %q", rule))
 		}
 	}
