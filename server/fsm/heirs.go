@@ -86,7 +86,7 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	a.Put(m)
 	slot := m.GetSpec().GetSlot()
 	if notice == nil {
-		a.event("NoticeWithdrawn", fmt.Sprintf("the provider will not take %s away after all", slot), false, "", m)
+		a.event("NoticeWithdrawn", fmt.Sprintf("the provider no longer announces anything for %s", slot), false, "", m)
 		return nil
 	}
 	message := fmt.Sprintf("the provider announces %s for %s", notice.GetKind(), slot)

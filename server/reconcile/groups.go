@@ -86,6 +86,9 @@ func (p *planner) groupUnused(providerName, name string) bool {
 	}
 	for m := range p.Snapshot.MachinesOf(name) {
 		if m.GetSpec().GetProvider() != providerName {
+			if _, listed := listing.Instances[m.GetMetadata().GetName()]; listed {
+				return false // The pool's provider shares this account.
+			}
 			continue
 		}
 		if m.GetStatus().GetPhase() != gone || !p.due(m.GetStatus().GetSince().AsTime().Add(listing.Capabilities.SettleWindow)) {

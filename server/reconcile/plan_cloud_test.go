@@ -159,6 +159,8 @@ func TestPlanForClouds(t *testing.T) {
 		}), nil},
 		"group of a pool elsewhere": {newScene(0, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).local(grouped).with(groups),
 			[]string{"delete firewall web"}},
+		"group of a pool at another provider of the account": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).
+			machine(1, ready, func(m *provisionrv1.Machine) { m.Spec.Provider = "other" }).proof(1, 1, proven).local(grouped).with(groups), nil},
 		"group of a pool elsewhere whose machine is hardly gone": {newScene(0, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).
 			machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-time.Second)) }).
 			local(grouped).local(func(l *reconcile.Listing) { l.Capabilities.SettleWindow = time.Minute }).with(groups), nil},
