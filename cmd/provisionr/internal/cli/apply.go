@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -101,6 +103,11 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 			return err
 		}
 	}
+	if n > 0 && !f.yes {
+		if err := stillPlanned(ctx, c, objects, plan.Changes); err != nil {
+			return err
+		}
+	}
 	goals := goalsOf(pools, false)
 	if n > 0 {
 		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID()})
@@ -127,4 +134,21 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 		return nil
 	}
 	return untilReady(ctx, c, s, f.wait, goals...)
+}
+
+// stillPlanned refuses to go on if the cluster changed while a person read the plan, so that the manifest would now do something else.
+func stillPlanned(ctx context.Context, c *client, objects []*provisionrv1.Object, approved []*provisionrv1.Change) error {
+	plan, err := requestPlan(ctx, c, objects)
+	if err != nil {
+		return err
+	}
+	for i, now := range plan.Changes {
+		sameFields := slices.EqualFunc(now.Fields, approved[i].Fields, func(a, b *provisionrv1.FieldChange) bool { return proto.Equal(a, b) })
+		newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(approved[i].Losses, loss) })
+		if !sameFields || newLoss {
+			return errs.New(errs.Conflict, "cannot apply: the plan for %s %s has changed since it was shown; nothing was changed", strings.ToLower(now.Kind), now.Name).
+				WithHint("run the command again to see the new plan")
+		}
+	}
+	return nil
 }
