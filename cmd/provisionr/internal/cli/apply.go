@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -104,7 +102,7 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 		}
 	}
 	if n > 0 && !f.yes {
-		if err := stillPlanned(ctx, c, objects, plan.Changes); err != nil {
+		if err := stillPlanned(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan.Changes); err != nil {
 			return err
 		}
 	}
@@ -134,21 +132,4 @@ func runApply(ctx context.Context, c *client, s Streams, f applyFlags, objects [
 		return nil
 	}
 	return untilReady(ctx, c, s, f.wait, goals...)
-}
-
-// stillPlanned refuses to go on if the cluster changed while a person read the plan, so that the manifest would now do something else.
-func stillPlanned(ctx context.Context, c *client, objects []*provisionrv1.Object, approved []*provisionrv1.Change) error {
-	plan, err := requestPlan(ctx, c, objects)
-	if err != nil {
-		return err
-	}
-	for i, now := range plan.Changes {
-		sameFields := slices.EqualFunc(now.Fields, approved[i].Fields, func(a, b *provisionrv1.FieldChange) bool { return proto.Equal(a, b) })
-		newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(approved[i].Losses, loss) })
-		if !sameFields || newLoss {
-			return errs.New(errs.Conflict, "cannot apply: the plan for %s %s has changed since it was shown; nothing was changed", strings.ToLower(now.Kind), now.Name).
-				WithHint("run the command again to see the new plan")
-		}
-	}
-	return nil
 }

@@ -4,10 +4,12 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -74,4 +76,21 @@ func showLosses(ctx context.Context, c *client, s Streams, text planText, req *p
 		text.list(s.Err, yellow, "  warning: ", change.Warnings)
 	}
 	return plan.GetChanges(), nil
+}
+
+// stillPlanned refuses to go on if the cluster changed while a person read the plan, so that the request would now do something else.
+func stillPlanned(ctx context.Context, c *client, req *provisionrv1.PlanRequest, approved []*provisionrv1.Change) error {
+	plan, err := c.Manifests.Plan(ctx, req)
+	if err != nil {
+		return err
+	}
+	for i, now := range plan.Changes {
+		sameFields := slices.EqualFunc(now.Fields, approved[i].Fields, func(a, b *provisionrv1.FieldChange) bool { return proto.Equal(a, b) })
+		newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(approved[i].Losses, loss) })
+		if !sameFields || newLoss {
+			return errs.New(errs.Conflict, "cannot go on: the plan for %s %s has changed since it was shown; nothing was changed", strings.ToLower(now.Kind), now.Name).
+				WithHint("run the command again to see the new plan")
+		}
+	}
+	return nil
 }

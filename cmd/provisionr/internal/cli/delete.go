@@ -91,13 +91,10 @@ func newDelete(o *options) *cobra.Command {
 }
 
 func runDelete(ctx context.Context, c *client, s Streams, k deletion, f deleteFlags, names []string) error {
-	if kind := k.manifestKind(); kind != "" && !f.yes {
-		if err := showDeletions(ctx, c, s, f.text, kind, names); err != nil {
+	if !f.yes {
+		if err := confirmDeletion(ctx, c, s, f.text, k.manifestKind(), names, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
 			return err
 		}
-	}
-	if err := Confirm(ctx, s, f.yes, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
-		return err
 	}
 	for _, name := range names {
 		if err := k.delete(ctx, c, name); err != nil {
@@ -115,18 +112,28 @@ func runDelete(ctx context.Context, c *client, s Streams, k deletion, f deleteFl
 	return nil
 }
 
-// showDeletions prints what goes with objects. It fails if the first one cannot be deleted; a later one may be free by its turn.
-func showDeletions(ctx context.Context, c *client, s Streams, text planText, kind string, names []string) error {
+// confirmDeletion prints what goes with objects of a manifest's kind, if there is one, and asks. It fails if the first object cannot be
+// deleted; a later one may be free by its turn.
+func confirmDeletion(ctx context.Context, c *client, s Streams, text planText, kind string, names []string, question string) error {
+	if kind == "" {
+		return Confirm(ctx, s, false, question)
+	}
 	req := &provisionrv1.PlanRequest{}
 	for _, name := range names {
 		req.Deletions = append(req.Deletions, &provisionrv1.Deletion{Kind: kind, Name: name})
 	}
 	changes, err := showLosses(ctx, c, s, text, req)
+	if err != nil {
+		return err
+	}
 	for i, change := range changes {
 		if i == 0 && len(change.Errors) > 0 {
 			return errs.New(errs.Conflict, "%s", clean(strings.Join(change.Errors, "; ")))
 		}
 		text.list(s.Err, yellow, "  unless an earlier deletion frees it: ", change.Errors)
 	}
-	return err
+	if err := Confirm(ctx, s, false, question); err != nil || changes == nil {
+		return err
+	}
+	return stillPlanned(ctx, c, req, changes)
 }

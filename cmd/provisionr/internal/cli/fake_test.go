@@ -161,10 +161,6 @@ func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionr
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changes := f.changes(r.Objects)
-	if len(changes) > 0 && changes[0].Name == "growing" { // Someone adds a machine after each plan.
-		f.index++
-		changes[0].Losses = []string{fmt.Sprintf("machine growing-%d is deleted", f.index)}
-	}
 	for _, d := range r.Deletions {
 		c := &provisionrv1.Change{Action: "delete", Kind: d.Kind, Name: d.Name}
 		switch d.Kind {
@@ -176,6 +172,10 @@ func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionr
 			return nil, errs.New(errs.Invalid, "objects: must have at least 1 item")
 		}
 		changes = append(changes, c)
+	}
+	if len(changes) > 0 && changes[0].Name == "growing" { // Someone adds a machine after each plan.
+		f.index++
+		changes[0].Losses = []string{fmt.Sprintf("machine growing-%d is deleted", f.index)}
 	}
 	return &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}, nil
 }

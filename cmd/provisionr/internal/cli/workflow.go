@@ -205,10 +205,8 @@ func newWorkflowDelete(o *options) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: o.completeNames(resourceOf("workflows")),
 		RunE: o.run(func(ctx context.Context, c *client, args []string) error {
 			if !yes && isTerminal(o.streams.In) {
-				if err := showDeletions(ctx, c, o.streams, planText{full: true}, "Workflow", args); err != nil {
-					return err
-				}
-				if err := Confirm(ctx, o.streams, false, fmt.Sprintf("delete workflow %s, with its triggers?", args[0])); err != nil {
+				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
+				if err := confirmDeletion(ctx, c, o.streams, planText{full: true}, "Workflow", args, question); err != nil {
 					return err
 				}
 			}
