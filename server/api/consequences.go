@@ -59,6 +59,9 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		deleteMachine(have[index], c)
 		deleted++
 	}
+	if respecified && future.Paused(then) {
+		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, but its DNS names change at once")
+	}
 	if n := countUnkeptDisks(after, have); n > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}

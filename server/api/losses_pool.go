@@ -3,12 +3,17 @@ package api
 import (
 	"cmp"
 	"maps"
+	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
 )
 
 // accounts lists the access that accounts on a pool's machines lose and gain.
@@ -56,8 +61,20 @@ func (l *listing) account(was, is *provisionrv1.UserAccount) {
 	}
 	l.some("account "+name+" can no longer run as root:", missing(was.GetSudo(), is.GetSudo(), itself))
 	l.some("account "+name+" can now run as root:", missing(is.GetSudo(), was.GetSudo(), itself))
-	l.some("account "+name+" leaves groups:", missing(was.GetGroups(), is.GetGroups(), itself))
-	l.some("account "+name+" joins groups:", missing(is.GetGroups(), was.GetGroups(), itself))
+	groups := func(u *provisionrv1.UserAccount) []string {
+		return missing(append([]string{u.GetGroup()}, u.GetGroups()...), []string{"", name}, itself)
+	}
+	l.some("account "+name+" leaves groups:", missing(groups(was), groups(is), itself))
+	l.some("account "+name+" joins groups:", missing(groups(is), groups(was), itself))
+	locked := func(u *provisionrv1.UserAccount) bool {
+		return slices.Contains([]string{"nologin", "false"}, path.Base(u.GetShell()))
+	}
+	switch {
+	case locked(was) && !locked(is):
+		l.add("account %s gets a shell to log in with", name)
+	case locked(is) && was != nil && !locked(was):
+		l.add("account %s can no longer log in", name)
+	}
 }
 
 // some adds a line that ends in a list, unless that is empty.
@@ -78,6 +95,12 @@ func newlyAbsent[T interface{ GetAbsent() bool }](was, is []T, key func(T) strin
 	return keys
 }
 
+var (
+	// sshAccess matches the keywords of sshd_config(5) that grant or refuse something, and accessFile the files that do.
+	sshAccess  = regexp.MustCompile(`(?i)^(permit|allow|deny|authorized|trusted|gateway|listen|port$|force|chroot|disable)|authentication|forwarding`)
+	accessFile = regexp.MustCompile(`/authorized_keys2?$|^/etc/(sudoers|ssh/sshd_config|pam\.d/|passwd$|shadow$|group$)`)
+)
+
 // access lists the ways to a pool's machines that open or close, apart from accounts and firewall rules.
 func (l *listing) access(was, is *provisionrv1.PoolSpec) {
 	if is.GetSsh().GetPasswordLogin() && !was.GetSsh().GetPasswordLogin() {
@@ -90,6 +113,11 @@ func (l *listing) access(was, is *provisionrv1.PoolSpec) {
 		l.add("ssh accepts the cluster's certificates")
 	}
 	l.some("ssh settings return to their defaults:", removedKeys(was.GetSsh().GetSettings(), is.GetSsh().GetSettings()))
+	for _, key := range slices.Sorted(maps.Keys(is.GetSsh().GetSettings())) {
+		if value := is.GetSsh().GetSettings()[key]; value != was.GetSsh().GetSettings()[key] && sshAccess.MatchString(key) {
+			l.add("ssh changes who gets in, or what they may do: %s %s", key, value)
+		}
+	}
 
 	before, now := was.GetPlacement(), is.GetPlacement()
 	public := func(p *provisionrv1.Placement) bool { return p.GetPublicAddress() || len(p.GetPublicAddresses()) > 0 }
@@ -129,6 +157,15 @@ func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
 	}
 	if was.GetRollout().GetPause() && !is.GetRollout().GetPause() {
 		l.add("rollout.pause is removed: this change and later ones reach all machines without approval")
+	}
+	firstWave := func(s *provisionrv1.PoolSpec) int {
+		return change.UpTo(s.GetRollout().GetWaves(), int(is.GetSize()), 0)
+	}
+	if before, now := firstWave(was), firstWave(is); now > before {
+		l.add("the first wave, which is neither tried nor approved beforehand, grows from %d to %d machines", before, now)
+	}
+	if is.GetMode() == "audit" && was.GetMode() != "audit" {
+		l.add("mode audit: differences on the machines are no longer corrected")
 	}
 	if before, now := was.GetSafety().GetKeepAtLeast(), is.GetSafety().GetKeepAtLeast(); now < before {
 		l.add("safety.keepAtLeast falls from %d to %d", before, now)
@@ -186,12 +223,15 @@ func (l *listing) files(was, is []*provisionrv1.File) {
 			l.add("file %s is removed; the original, if any, is restored", f.GetPath())
 		}
 	}
-	for _, path := range newlyAbsent(was, is, (*provisionrv1.File).GetPath) {
-		l.add("file %s is deleted", path)
+	for _, name := range newlyAbsent(was, is, (*provisionrv1.File).GetPath) {
+		l.add("file %s is deleted", name)
 	}
 	before := byKey(was, (*provisionrv1.File).GetPath)
 	for _, f := range is {
 		old := before[f.GetPath()]
+		if accessFile.MatchString(f.GetPath()) && !f.GetAbsent() && !f.GetDirectory() && !proto.Equal(old, f) {
+			l.add("file %s changes who gets in, or what they may do", f.GetPath())
+		}
 		if old == nil || old.GetAbsent() || f.GetAbsent() || f.GetLink() != "" {
 			continue
 		}

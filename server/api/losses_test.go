@@ -72,3 +72,16 @@ func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 		t.Errorf("plan says %v, apply %v", p, a)
 	}
 }
+
+func TestPlanNamesNewWaysIn(t *testing.T) {
+	c := newCluster(t)
+	c.commit(c.poolWith("web", "users: [{name: bob, shell: /usr/sbin/nologin}]"))
+	sameLines(t, "losses", c.planned(applying(c.poolWith("web", `users: [{name: bob, group: sudo}], mode: audit, rollout: {waves: ["100%"]},
+		ssh: {settings: {PermitRootLogin: "yes", LogLevel: INFO}}, files: [{path: /root/.ssh/authorized_keys, content: key}]`))).Losses,
+		"account bob joins groups: sudo",
+		"account bob gets a shell to log in with",
+		"ssh changes who gets in, or what they may do: PermitRootLogin yes",
+		"the first wave, which is neither tried nor approved beforehand, grows from 1 to 2 machines",
+		"mode audit: differences on the machines are no longer corrected",
+		"file /root/.ssh/authorized_keys changes who gets in, or what they may do")
+}

@@ -182,13 +182,16 @@ func (n *neighbours) getsSettings(pool string) bool {
 
 // changeShared describes a change of a network or VPN to the pools in it.
 func (n *neighbours) changeShared(c *provisionrv1.Change, within func(*provisionrv1.Pool) bool) {
-	respecified := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return strings.HasPrefix(f.GetPath(), "spec.") })
+	// The other fields of a network reach machines as a generation, or only at their launch.
+	atOnce := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool {
+		return f.GetPath() == "spec.cidr" || c.Kind == "Vpn" && strings.HasPrefix(f.GetPath(), "spec.")
+	})
 	for _, pool := range n.existing(within) {
 		n.compare(c, pool)
 		switch generation := n.after.Pool(pool).GetMetadata().GetGeneration(); {
 		case c.Kind == "Network" && n.getsSettings(pool):
 			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as generation %d", generation)))
-		case respecified:
+		case atOnce:
 			c.Effects = append(c.Effects, n.line(c, pool, "the new settings apply at once, without a first wave or approval"))
 		}
 	}
