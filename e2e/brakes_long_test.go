@@ -89,3 +89,20 @@ func TestBrakes(t *testing.T) {
 	has("guarded-1", "/etc/till/conf", "v1")
 	has("guarded-2", "/etc/till/conf", "v1")
 }
+
+// Two machines are each other's only witness, so a first wave with other rules looks like a failure to both.
+func TestRulesAndVpnChangeInWaves(t *testing.T) {
+	t.Parallel()
+	d := startDev(t, "10.235.18.0/24", 25180)
+	d.pv("apply", "-f", d.manifest(`{apiVersion: provisionr/v1, kind: Vpn, metadata: {name: mesh}, spec: {cidr: 10.98.0.0/24}}`), "--yes")
+	for _, fields := range []string{
+		`firewall: {rules: [{name: own, ports: ["80"], from: [self]}]}`,
+		`firewall: {rules: [{name: own, ports: ["81"], from: [self]}]}`,
+		`vpn: {name: mesh}`,
+		`timezone: UTC`,
+	} {
+		d.pv("apply", "--yes", "--timeout", "4m", "-f", d.manifest(
+			`{apiVersion: provisionr/v1, kind: Pool, metadata: {name: pair}, spec: {size: 2, os: {distribution: debian, release: "12"}, `+fields+`}}`))
+		d.pv("verify", "pair")
+	}
+}

@@ -71,6 +71,9 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	for _, secret := range slices.Sorted(maps.Keys(present.GetSecrets())) {
 		e.remedy(fmt.Sprintf("rolls out a value; until then the pool keeps revision %d of it", present.GetSecrets()[secret]), "provisionr secret set %s", secret)
 	}
+	if present.GetNetwork() != nil {
+		e.remedy("rolls out the network's settings; until then the pool keeps earlier ones", "provisionr apply -f NETWORK.yaml")
+	}
 	return out
 }
 
@@ -244,12 +247,12 @@ func (e *explainer) explain() {
 	}
 }
 
-// awaitsApproval reports whether the first wave is proven and the rollout is waiting for approval.
+// awaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
 func awaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 	return p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation &&
 		!slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
 			return m.GetWanted() == r.Generation && m.GetState() != machineProven
-		}) && r.Done > 0
+		}) && (r.Done > 0 || !slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetProven() != 0 }))
 }
 
 // waits explains a rollout by the reason that the leader has published.

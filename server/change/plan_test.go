@@ -305,8 +305,13 @@ func TestBrakesHoldWhileMachinesFail(t *testing.T) {
 			"release m-3", "release m-3", "release m-3"},
 		"a correction for machines whose turns are over": {func(p *change.Pool) { breaks(p, 1, nil); breaks(p, 2, nil) },
 			"release m-2+m-3", "release m-2+m-3", "begin m-2"},
-		"a replacement that is coming up": {func(p *change.Pool) { p.Slots[2].Ready = false }, "release m-1", "release m-1", ""},
-		"an outage in the last wave":      {func(p *change.Pool) { waitForTurns(p); outage(p, after) }, "begin m-1", "begin m-1", ""},
+		"another machine fails while the first wave waits": {func(p *change.Pool) {
+			p.Slots[1].Wanted, p.Slots[1].Proven = 2, 2
+			fail(&p.Slots[2], check, "the database is down", before)
+		}, "release m-3", "release m-2", ""},
+		"a pool that was scaled to nothing": {func(p *change.Pool) { p.Slots, p.EverProven = nil, true }, "release", "", ""},
+		"a replacement that is coming up":   {func(p *change.Pool) { p.Slots[2].Ready = false }, "release m-1", "release m-1", ""},
+		"an outage in the last wave":        {func(p *change.Pool) { waitForTurns(p); outage(p, after) }, "begin m-1", "begin m-1", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan := func(approval bool, paused string) string {

@@ -29,6 +29,8 @@ type Pool struct {
 	Failed string
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
+	// EverProven is set if an earlier generation was.
+	EverProven bool
 	// Unproven holds the generations whose change has yet to be proven on all machines.
 	Unproven map[uint64]bool
 	// Secrets names those whose value the newest generation changes.
@@ -52,7 +54,7 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
-		Done: current.GetProven(), Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
+		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
 		Undo: spec.GetRollout().GetOnFailure() == "undo" && proven != nil && s.Differs(current, proven),
 		Asks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}

@@ -24,9 +24,9 @@ func (w *planner) release() {
 		}
 	}
 	switch {
-	case !serving:
+	case !serving && !w.holdsEmpty():
 		w.step(Step{Op: Release})
-	case w.Halted != "":
+	case w.Halted != "", !serving:
 	case w.Paused != "":
 		w.releaseCorrection(others)
 	case w.releaseToFailing(len(has), others):
@@ -34,6 +34,15 @@ func (w *planner) release() {
 		w.releaseWave(len(has), others)
 	}
 }
+
+// holdsEmpty reports whether a pool in which nothing serves keeps its proven generation for the machines to come. Otherwise a way
+// through size 0 would get any change past every brake.
+func (w *planner) holdsEmpty() bool {
+	return w.EverProven && (w.Halted != "" || w.Paused != "" || w.NeedsApproval())
+}
+
+// ahead reports whether a machine was in a first wave, so that it has left the settled generation already.
+func (w *planner) ahead(s Slot) bool { return s.Wanted > w.Settled }
 
 // releaseCorrection lets the newest generation past a pause, to the machines that an earlier one had broken when it was committed. Each
 // gets its turn first, because the pause grants none for a change.
@@ -55,14 +64,19 @@ func (w *planner) releaseCorrection(others []Slot) {
 // earlier generation broke always get it. Those that were failing for another reason get it too, but without approval only as its
 // first wave. A failure that is younger than the generation is no reason to hurry it.
 func (w *planner) releaseToFailing(has int, others []Slot) bool {
-	room := len(others)
+	// room is how many more may get this generation, and fresh how many more may leave the settled one.
+	room, fresh := len(others), len(others)
 	if w.NeedsApproval() {
 		room = UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - has
+		fresh = room - len(slices.DeleteFunc(slices.Clone(others), func(s Slot) bool { return !w.ahead(s) }))
 	}
 	var machines []string
 	for _, s := range others {
-		if w.brokenByRollout(s) || w.failedBefore(s) && len(machines) < room {
+		if w.brokenByRollout(s) || w.failedBefore(s) && len(machines) < room && (w.ahead(s) || fresh > 0) {
 			machines = append(machines, s.Machine)
+			if !w.ahead(s) {
+				fresh--
+			}
 		}
 	}
 	w.releaseTo(machines)
@@ -116,6 +130,10 @@ func (w *planner) passed(has []Slot) bool {
 // releaseWave releases the generation to the machines of the next wave.
 func (w *planner) releaseWave(has int, others []Slot) {
 	w.sort(others)
+	if w.NeedsApproval() {
+		// Each new generation would otherwise take the unapproved change to further machines.
+		slices.SortStableFunc(others, func(a, b Slot) int { return trueLast(w.ahead(b), w.ahead(a)) })
+	}
 	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
 	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
 	if len(next) == len(others) && !slices.ContainsFunc(others, ignoresTurns) {

@@ -109,8 +109,11 @@ func (v *view) poolsOf(role string) []string {
 	if v.roles == nil {
 		v.roles = map[string][]string{}
 		for p := range v.s.Pools() {
-			name := p.GetMetadata().GetName()
-			for _, r := range p.GetSpec().GetRoles() {
+			name, roles := p.GetMetadata().GetName(), p.GetSpec().GetRoles()
+			if !v.newest {
+				roles = v.s.Roles(p)
+			}
+			for _, r := range roles {
 				v.roles[r] = append(v.roles[r], name)
 			}
 		}

@@ -15,7 +15,7 @@ type view struct {
 	newest bool
 	// pools caches encoded pool components. before is the previous view's cache, whose unchanged entries are reused.
 	pools, before map[poolKey]cachedPool
-	// members are the encoded chunks of each pool, vpns the encoded nodes that each pool sees.
+	// members are the encoded chunks of each pool, vpns the encoded nodes that each generation of a pool sees.
 	members map[string][]part
 	vpns    map[string]part
 	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.

@@ -73,13 +73,14 @@ func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agen
 // vpn returns the encoded vpn component of a pool.
 func (v *view) vpn(pool *provisionrv1.Pool) (part, error) {
 	name, spec := pool.GetMetadata().GetName(), pool.GetSpec().GetVpn()
-	if known, ok := v.vpns[name]; ok {
+	key := name + "/" + strconv.FormatUint(pool.GetMetadata().GetGeneration(), 10)
+	if known, ok := v.vpns[key]; ok {
 		return known, nil
 	}
 	nodes := v.vpnNodes(spec.GetName()).seenBy(viewer{pool: name, relay: spec.GetRelay(), gateway: spec.GetGateway(), behindNAT: spec.GetBehindNat()})
 	encoded, err := encode("vpn", &agentv1.VpnComponent{Nodes: nodes})
 	if err == nil {
-		v.vpns[name] = encoded
+		v.vpns[key] = encoded
 	}
 	return encoded, err
 }
@@ -103,7 +104,7 @@ func (v *view) gather(name string) *vpnNodes {
 		status := m.GetStatus()
 		// The key of a quarantined machine may be compromised.
 		if status.GetPhase() != provisionrv1.Phase_PHASE_GONE && status.GetQuarantined() == "" && status.GetFacts().GetVpnPublicKey() != "" &&
-			v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn().GetName() == name {
+			v.vpnOf(m).GetName() == name {
 			machines = append(machines, m)
 		}
 	}
@@ -112,7 +113,7 @@ func (v *view) gather(name string) *vpnNodes {
 			cmp.Compare(a.GetMetadata().GetName(), b.GetMetadata().GetName()))
 	})
 	for _, m := range machines {
-		p := v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn()
+		p := v.vpnOf(m)
 		node := &agentv1.VpnNode{
 			Name: m.GetSpec().GetSlot(), MachineId: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(),
 			PublicKey: m.GetStatus().GetFacts().GetVpnPublicKey(), Address: m.GetStatus().GetVpnAddress(),
@@ -137,6 +138,14 @@ func (v *view) gather(name string) *vpnNodes {
 		})
 	}
 	return all
+}
+
+// vpnOf returns a machine's part in its VPN. Below LevelBrakes, all machines of a pool move together.
+func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
+	if v.s.FeatureLevel() < state.LevelBrakes {
+		return v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn()
+	}
+	return v.poolOf(m).GetSpec().GetVpn()
 }
 
 // reliable leaves out machines that are on their way out or lost, unless there are no others.

@@ -29,14 +29,15 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	if present != nil {
 		r.Paused = present.GetRollout().GetPaused()
 		a.recordRevision(present)
-		if a.serves(name) {
+		serves := a.serves(name)
+		if serves || a.holdsEmpty(present, next) {
 			if a.needsTrial(present, next) {
 				r.Settled = state.Wanted(present, nil)
 			}
 			a.continueRollout(present, pool, next)
-			if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
-				r.Members = state.Members(present)
-			}
+		}
+		if serves && pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
+			r.Members = state.Members(present)
 		}
 	}
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
@@ -71,6 +72,12 @@ func (a *applier) serves(pool string) bool {
 		}
 	}
 	return false
+}
+
+// holdsEmpty reports whether a brake holds a pool in which nothing serves. Without one, its next machines get the new generation.
+func (a *applier) holdsEmpty(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
+	braked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
+	return braked && a.FeatureLevel() >= state.LevelBrakes && a.LastProven(next.GetPool(), 0) != nil
 }
 
 // needsTrial reports whether a new generation must go through the waves. It need not if it gives machines what the settled generation

@@ -52,6 +52,7 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		pool.Rollout.Settled = generation
 		a.Put(pool)
 		a.event("GenerationSettled", fmt.Sprintf("generation %d of pool %s goes to all machines", generation, name), false, name, nil)
+		a.fitVpn(nil, pool)
 		return nil
 	}
 	for _, id := range c.GetMachines() {
@@ -66,6 +67,7 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		a.Put(m)
 		a.event("GenerationReleased", fmt.Sprintf("%s gets generation %d before the others", m.GetSpec().GetSlot(), generation), false, "", m)
 	}
+	a.fitVpn(nil, pool)
 	return nil
 }
 
@@ -191,6 +193,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	if generation := pool.GetMetadata().GetGeneration(); c.GetAtOnce() && r.GetAtOnce() != generation {
 		r.Settled, r.AtOnce, r.Halted, r.Failed, r.Failure = generation, generation, "", "", nil
 		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
+		a.fitVpn(nil, pool)
 	}
 	if c.GetDone() {
 		a.proveRevision(pool)

@@ -266,3 +266,15 @@ func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
 		t.Errorf("undo goes to %v, want generation 2", s.UndoTarget(s.Pool("zk")))
 	}
 }
+
+func TestAWayThroughNoMachinesGetsPastNoPause(t *testing.T) {
+	w := initialised(t)
+	w.must(zoned("", 0))
+	w.done()
+	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
+	w.must(zoned("Europe/Berlin", 0))
+	w.must(zoned("Europe/Berlin", 3))
+	if got := w.wanted()[3]; got != 1 {
+		t.Errorf("a new machine gets generation %d, want 1", got)
+	}
+}

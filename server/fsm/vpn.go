@@ -237,7 +237,10 @@ func (a *applier) deleteVpn(name string) *errs.Error {
 	if vpn == nil {
 		return notFound("vpn", name)
 	}
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == name }); pool != "" {
+	uses := func(p *provisionrv1.Pool) bool {
+		return p.GetSpec().GetVpn().GetName() == name || a.VpnOf(p, nil) == name
+	}
+	if pool := a.poolOf(uses); pool != "" {
 		return inUse("vpn", name, "pool "+pool)
 	}
 	for p := range a.VpnPeersOf(name) {
@@ -269,9 +272,9 @@ func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	}
 }
 
-// enterVpn is joinVpn without events. room is the allocator of the pool's VPN, or nil.
+// enterVpn is joinVpn without events. room is the allocator of the VPN of the pool's newest generation, or nil.
 func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, room *vpnAllocator) (joined bool, err *errs.Error) {
-	s, vpn := m.Status, a.Vpn(pool.GetSpec().GetVpn().GetName())
+	s, vpn := m.Status, a.Vpn(a.VpnOf(pool, m))
 	if s.GetVpn() != "" && s.GetVpn() != vpn.GetMetadata().GetName() {
 		s.Vpn, s.VpnAddress = "", ""
 	}
@@ -283,7 +286,7 @@ func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, roo
 			return false, errs.New(errs.Conflict, "vpn peer %s has its public key", p.GetMetadata().GetName())
 		}
 	}
-	if room == nil {
+	if room == nil || vpn.GetMetadata().GetName() != pool.GetSpec().GetVpn().GetName() {
 		if room, err = a.vpnAllocator(vpn); err != nil {
 			return false, err
 		}
@@ -311,12 +314,17 @@ func (a *applier) admitWaiting(vpn string) {
 	}
 }
 
-// fitVpn moves the machines of a pool to the Vpn that it is attached to now.
+// fitVpn moves the machines of a pool to the Vpn of their target generation. present is the pool before its change, if it has one.
 func (a *applier) fitVpn(present, pool *provisionrv1.Pool) {
-	if present == nil || present.GetSpec().GetVpn().GetName() == pool.GetSpec().GetVpn().GetName() {
-		return
+	switch {
+	case a.FeatureLevel() >= state.LevelBrakes:
+		a.enterAll(pool, func(m *provisionrv1.Machine) bool {
+			in := m.GetStatus().GetVpn()
+			return in != a.VpnOf(pool, m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && (in != "" || waitsForVpn(m))
+		})
+	case present != nil && present.GetSpec().GetVpn().GetName() != pool.GetSpec().GetVpn().GetName():
+		a.enterAll(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
 	}
-	a.enterAll(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
 }
 
 // enterAll adds machines of a pool to its Vpn. It records a single event, since there may be thousands.

@@ -131,17 +131,21 @@ func TestVpnOfAPool(t *testing.T) {
 	if e := w.lastEvent(); e.GetReason() != "FactsRefused" || !strings.Contains(e.GetMessage(), "vpn peer laptop") {
 		t.Errorf("event %v", e)
 	}
-	w.must(put(vpnPool("a", 2, "")))
+	moveTo := func(vpn string) {
+		w.must(put(vpnPool("a", 2, vpn)))
+		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "a"}}})
+	}
+	moveTo("")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "" {
 		t.Errorf("out of the vpn the machines have %q and %q", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
 	}
 	w.must(facts("m-1", 9))
 	// Back, without another report; the one with the key of a peer gets none.
-	w.must(put(vpnPool("a", 2, "v")))
+	moveTo("v")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "10.90.0.2" {
 		t.Errorf("back in the vpn the machines have %q and %q", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
 	}
-	w.must(put(vpnPool("a", 2, "u")))
+	moveTo("u")
 	if w.vpnAddress("m-2") != "10.91.0.2" {
 		t.Errorf("in another vpn the machine has %q", w.vpnAddress("m-2"))
 	}
@@ -260,8 +264,8 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 		if st.GetVpn() == "" {
 			continue
 		}
-		if want := s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn().GetName(); st.GetVpn() != want {
-			t.Fatalf("%s is in vpn %q, its pool in %q", id, st.GetVpn(), want)
+		if want := s.PoolOf(m).GetSpec().GetVpn().GetName(); st.GetVpn() != want {
+			t.Fatalf("%s is in vpn %q, its generation in %q", id, st.GetVpn(), want)
 		}
 		own(st.GetVpn(), st.GetVpnAddress(), id)
 		keys[st.GetVpn()+st.GetFacts().GetVpnPublicKey()] += "x"
@@ -288,4 +292,24 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 			t.Fatalf("the indexes of vpn %s are off by %d", v, n)
 		}
 	}
+}
+
+func TestMachinesLeaveAVpnInWaves(t *testing.T) {
+	w := serve(t)
+	w.must(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))
+	w.prove()
+	w.must(facts("m-1", 1))
+	w.must(facts("m-2", 2))
+	inVpn := func(when string, want [2]bool) {
+		t.Helper()
+		if got := [2]bool{w.vpnAddress("m-1") != "", w.vpnAddress("m-2") != ""}; got != want {
+			t.Errorf("%s: got %v in the vpn, want %v", when, got, want)
+		}
+	}
+	w.must(put(vpnPool("zk", 3, "")))
+	inVpn("before the first wave", [2]bool{true, true})
+	w.must(release(3, "m-1"))
+	inVpn("in the first wave", [2]bool{false, true})
+	w.must(release(3))
+	inVpn("in the last wave", [2]bool{false, false})
 }

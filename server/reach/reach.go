@@ -25,6 +25,10 @@ func Of(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Networ
 
 // World resolves the names in a pool's rules. The pool and its network need not be stored yet.
 func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network) firewall.World {
+	return world(s, pool, network, s.Roles)
+}
+
+func world(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Network, rolesOf func(*provisionrv1.Pool) []string) firewall.World {
 	name := pool.GetMetadata().GetName()
 	peer := func(p *provisionrv1.Pool) firewall.Peer {
 		theirs := network
@@ -34,7 +38,7 @@ func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Net
 			theirs = s.NetworkOf(p)
 		}
 		return firewall.Peer{
-			Name: p.GetMetadata().GetName(), Roles: p.GetSpec().GetRoles(), Network: rangeOf(theirs),
+			Name: p.GetMetadata().GetName(), Roles: rolesOf(p), Network: rangeOf(theirs),
 			Beside: state.ProviderName(p) == state.ProviderName(pool) && theirs.GetMetadata().GetName() == network.GetMetadata().GetName(),
 		}
 	}
@@ -68,11 +72,12 @@ func World(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Net
 	}
 }
 
-// Policies returns what a pool's firewall admits and what it lets out, for [firewall.Gained].
+// Policies returns what a pool's firewall admits and what it lets out once all rollouts are done, for [firewall.Gained].
 func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
 	network := s.NetworkOf(pool)
 	f, own, err := Of(s, pool, network)
-	in = firewall.Side{Policy: f.Policy(own), World: World(s, pool, network), VPN: vpnRange(s, pool)}
+	finalRoles := func(p *provisionrv1.Pool) []string { return p.GetSpec().GetRoles() }
+	in = firewall.Side{Policy: f.Policy(own), World: world(s, pool, network, finalRoles), VPN: vpnRange(s, pool)}
 	out = in
 	out.Policy = f.Outbound()
 	return in, out, err

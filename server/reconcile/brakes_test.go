@@ -118,3 +118,23 @@ func TestFailingSecretIsUndone(t *testing.T) {
 		}
 	})
 }
+
+func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
+	for name, tt := range map[string]struct {
+		generation uint64
+		objects    bool
+	}{"with the same rules": {1, true}, "in the first wave of other rules": {2, false}} {
+		runs := func(generation uint64) func(*provisionrv1.Machine) {
+			return func(m *provisionrv1.Machine) {
+				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration = generation, generation
+			}
+		}
+		s := changedScene(func(p *provisionrv1.Pool) { p.Spec.Firewall = &provisionrv1.Firewall{SshFrom: []string{"self"}} }).
+			machine(1, provisionrv1.Phase_PHASE_READY, runs(tt.generation)).machine(2, provisionrv1.Phase_PHASE_READY, runs(1)).
+			proof(2, 2, provisionrv1.ProofState_PROOF_STATE_PROVEN).proof(1, 2, provisionrv1.ProofState_PROOF_STATE_FAILED)
+		got := s.plan(t, epoch.Add(10*time.Minute))
+		if slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, "move m-web-2 to degraded") }) != tt.objects {
+			t.Errorf("%s: got %q, want web-2 degraded to be %v", name, got, tt.objects)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 		case !p.live(peer):
 		case o.bad == nil:
 			return proven, nil
-		case objection == nil && !p.missedAgent(id, o.bad):
+		case objection == nil && !p.missedAgent(id, o.bad) && !p.predatesRules(m, o.bad):
 			objection = o.bad
 			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
 		}
@@ -74,6 +74,27 @@ func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
 	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
 }
 
+// expectsOtherRules reports whether a peer's proof holds a machine to a firewall or VPN that only one of the two has so far. That is
+// how every first wave of such a change looks from outside.
+func (p *planner) expectsOtherRules(proof *provisionrv1.Proof, m *provisionrv1.Machine) bool {
+	observer := p.Snapshot.Machine(proof.GetObserver())
+	return proof.GetAssumption() != "peer.dns" && observer != nil && p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
+}
+
+// predatesRules reports whether a peer's objection may be to the rules that a machine has just replaced. The peer gets the time that it
+// may take to try again.
+func (p *planner) predatesRules(m *provisionrv1.Machine, objection *provisionrv1.Failure) bool {
+	changed := m.GetStatus().GetAgent().GetReported().AsTime()
+	return p.otherRules(m, m.GetStatus().GetProvenGeneration()) && objection.GetSince().AsTime().Before(changed) && !p.due(changed.Add(peerRetry))
+}
+
+// otherRules reports whether a generation of a machine's pool has another firewall or VPN than the machine has now.
+func (p *planner) otherRules(m *provisionrv1.Machine, generation uint64) bool {
+	pool := p.Snapshot.Pool(m.GetSpec().GetPool())
+	has, other := p.Snapshot.PoolAt(pool, m.GetStatus().GetAgent().GetPoolGeneration()).GetSpec(), p.Snapshot.PoolAt(pool, generation).GetSpec()
+	return !proto.Equal(has.GetFirewall(), other.GetFirewall()) || has.GetVpn().GetName() != other.GetVpn().GetName()
+}
+
 // peerRetry exceeds the longest interval at which an agent repeats a proof that fails.
 const peerRetry = 70 * time.Second
 
@@ -94,6 +115,9 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 		bad := poolview.Objection(proof, allowed)
 		switch {
 		case proof.GetObserver() != id:
+			if bad != nil && p.expectsOtherRules(proof, m) {
+				bad = nil
+			}
 			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
 			if at < 0 {
 				peers = append(peers, opinion{proof.GetObserver(), bad})

@@ -48,3 +48,11 @@ const (
 	DefaultVpnMeshLimit = 64
 	DefaultVpnMTU       = 1420
 )
+
+// VpnOf names the VPN that a machine of a pool belongs in, which is that of its target generation. A nil machine stands for a new one.
+func (s *Snapshot) VpnOf(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
+	if s.FeatureLevel() >= LevelBrakes {
+		p = s.PoolAt(p, Wanted(p, m))
+	}
+	return p.GetSpec().GetVpn().GetName()
+}

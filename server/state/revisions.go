@@ -117,6 +117,14 @@ func (s *Snapshot) PoolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	return s.PoolAt(p, Wanted(p, m))
 }
 
+// Roles returns those that firewall rules match a pool by. A new role counts at once, because the first wave may need what it opens. A
+// removed one counts until the last wave, because the other machines still do.
+func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
+	roles := slices.Concat(p.GetSpec().GetRoles(), s.PoolAt(p, Wanted(p, nil)).GetSpec().GetRoles())
+	slices.Sort(roles)
+	return slices.Compact(roles)
+}
+
 // SameOnMachines reports whether two revisions give machines the same spec, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
 	return sameInputs(a, b) && SameForMachines(a.GetSpec(), b.GetSpec())
