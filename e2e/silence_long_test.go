@@ -29,6 +29,7 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	id := d.bySlot("quiet")["quiet-1"].Metadata.Name
 	d.pv("exec", "quiet-1", "--", "sh", "-c", "echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")
 	d.awaitOutput("it is restarted at", "get", "machines")
+	d.awaitOutput("it is restarted at", "rollout", "status")
 	for _, screen := range []string{
 		"get machines", "get pools", "describe machine quiet-1", "describe pool quiet", "why quiet-1", "rollout status quiet", "verify quiet",
 		"wait pool quiet --for ready --timeout 1s",

@@ -67,7 +67,8 @@ func rolloutView() view {
 		header: []string{"POOL", "GENERATION", "READY", "UP-TO-DATE", "STATE", "FOR", "WHY"},
 		row: rowOf(func(r *provisionrv1.RolloutStatus) []any {
 			ready, upToDate := fmt.Sprintf("%d/%d", findings.ReadyIn(r), r.GetSize()), fmt.Sprintf("%d/%d", r.GetDone(), r.GetSize())
-			return []any{r.GetPool(), dec(r.GetGeneration()), ready, upToDate, rolloutCell(r.GetState()), age(r.GetStateSince()), r.GetReason()}
+			why := r.GetReason() + findings.Countdown(r.GetFailure().GetFailure())
+			return []any{r.GetPool(), dec(r.GetGeneration()), ready, upToDate, rolloutCell(r.GetState()), age(r.GetStateSince()), why}
 		})}
 }
 
