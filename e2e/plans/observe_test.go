@@ -128,6 +128,10 @@ type packet struct {
 	port       uint16
 }
 
+func (p packet) String() string {
+	return fmt.Sprintf("%s %d from %s %s", p.protocol, p.port, p.from, p.slot)
+}
+
 // admits decides as the machine's own firewall does, from the table that the agent has.
 func (m *machine) admits(p packet) bool {
 	matching := func(drop bool) bool {

@@ -310,8 +310,10 @@ func (r *review) openings(was, is *machine) {
 			for _, p.port = range []uint16{22, 80, 81, 82, 9000, 51820, 51821, 51822} {
 				atHost, atCloud := is.admits(p) && !was.admits(p), r.after.admits(is.pool, p) && !r.before.admits(is.pool, p)
 				if atHost || atCloud {
-					r.expect("openings", r.lost(is.pool, "firewall is disabled") || r.opens(is.pool, p),
-						"%s admits %+v anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
+					// A cloud blocks more than a rule that drops a pool does.
+					readmitted := !atHost && was.admits(p) && r.lost(is.pool, "cloud may no longer keep out")
+					r.expect("openings", r.lost(is.pool, "firewall is disabled") || r.opens(is.pool, p) || readmitted,
+						"%s admits %s anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
 				}
 			}
 		}

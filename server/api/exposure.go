@@ -44,6 +44,11 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	}
 	say("%s is opened to %s", oldIn, newIn)
 	say("%s is no longer open to %s", newIn, oldIn)
+	if hasGroup(n.before, was) {
+		for _, kept := range missing(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), itself) {
+			lost.add("the cloud may no longer keep out %s", kept)
+		}
+	}
 	switch wasFree, isFree := before.GetDisabled() || len(before.GetEgress()) == 0, len(now.GetEgress()) == 0; {
 	case isFree && !wasFree:
 		lost.add("all egress rules are removed: the machines can connect anywhere")

@@ -47,6 +47,12 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 	}
 }
 
+// hasGroup reports whether a cloud's firewall is in front of a pool's machines.
+func hasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
+	at := s.Provider(state.ProviderName(pool))
+	return spec.Cloud(spec.ProviderKind(at)) || at.GetSpec().GetSim() != nil
+}
+
 // firewallIn returns a pool's firewall group as a state has it. It is empty if the pool does not exist.
 func (b *base) firewallIn(s *state.Snapshot, name string) provider.Firewall {
 	pool := s.Pool(name)
@@ -77,10 +83,9 @@ func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snaps
 	cause := cmp.Or(firstPool, first)
 	var asked []*inquiry
 	for pool := range after.Pools() {
-		name, at := pool.GetMetadata().GetName(), after.Provider(state.ProviderName(pool))
-		hasGroup := spec.Cloud(spec.ProviderKind(at)) || at.GetSpec().GetSim() != nil
+		name := pool.GetMetadata().GetName()
 		switch {
-		case !hasGroup, pool.GetMetadata().GetDeleted() != nil:
+		case !hasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
 			continue
 		case own[name] != nil:
 			if own[name].Action != actionNone {

@@ -74,6 +74,10 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 	}
 	rules, _ := firewall.Parse(spec.GetFirewall()) // Validation has checked it.
 	for _, r := range slices.Concat(rules.Rules, rules.Egress) {
+		loses := "firewall rule " + r.Name + " no longer matches these machines"
+		if r.Drop {
+			loses += ", so a cloud may no longer keep out the rest of their network"
+		}
 		for _, s := range r.From {
 			switch s.Kind {
 			case firewall.Self:
@@ -83,7 +87,7 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 				s = poolSource(pool)
 			}
 			if s.Kind == firewall.Pool || s.Kind == firewall.Role {
-				add(s, "firewall rule "+r.Name+" follows these machines", "firewall rule "+r.Name+" no longer matches these machines")
+				add(s, "firewall rule "+r.Name+" follows these machines", loses)
 			}
 		}
 	}

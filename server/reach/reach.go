@@ -76,12 +76,24 @@ func world(s *state.Snapshot, pool *provisionrv1.Pool, network *provisionrv1.Net
 func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
 	network := s.NetworkOf(pool)
 	f, own, err := Of(s, pool, network)
-	finalRoles := func(p *provisionrv1.Pool) []string { return p.GetSpec().GetRoles() }
 	in = firewall.Side{Policy: f.Policy(own), World: world(s, pool, network, finalRoles), VPN: vpnRange(s, pool)}
 	out = in
 	out.Policy = f.Outbound()
 	return in, out, err
 }
+
+// KeptOut describes what a pool's cloud group blocks although its rules admit it. A group can drop a pool only with its whole network.
+func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) []string {
+	network := s.NetworkOf(pool)
+	f, own, err := Of(s, pool, network)
+	if err != nil || !slices.ContainsFunc(f.Rules, func(r firewall.Rule) bool { return r.Drop }) {
+		return nil
+	}
+	_, blocked := f.Cloud(own, world(s, pool, network, finalRoles))
+	return blocked
+}
+
+func finalRoles(p *provisionrv1.Pool) []string { return p.GetSpec().GetRoles() }
 
 // vpnRange returns the range of a pool's VPN, or the zero Prefix without one.
 func vpnRange(s *state.Snapshot, pool *provisionrv1.Pool) netip.Prefix {
