@@ -249,10 +249,12 @@ func (e *explainer) explain() {
 
 // awaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
 func awaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
-	return p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation &&
-		!slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
-			return m.GetWanted() == r.Generation && m.GetState() != machineProven
-		}) && (r.Done > 0 || !slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetProven() != 0 }))
+	unapproved := p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation
+	underWay := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
+		return m.GetWanted() == r.Generation && m.GetState() != machineProven
+	})
+	served := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetProven() != 0 })
+	return unapproved && !underWay && (r.Done > 0 || !served)
 }
 
 // waits explains a rollout by the reason that the leader has published.
