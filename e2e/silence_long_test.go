@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/doctest"
 )
 
 const quiet = `
@@ -51,5 +53,21 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	d.waitReady("quiet", 1)
 	if got := d.pv("exec", id, "--", "cat", "/root/data"); !strings.Contains(got, "kept") {
 		t.Errorf("got %q on its disk, want kept", got)
+	}
+}
+
+// TestSilentMachineIsMendedByHand follows the manual: the pause holds the restart while an operator starts the agent.
+func TestSilentMachineIsMendedByHand(t *testing.T) {
+	t.Parallel()
+	d := startDev(t, "10.214.62.0/24", 23553)
+	d.pv("apply", "-f", d.manifest(quiet), "--yes", "--timeout", "8m")
+	d.pv("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
+	d.script(t, doctest.Line(t, "providers.md: rollout pause web", "web", "quiet"))
+	d.awaitOutput("neither restarted nor replaced", "get", "machines")
+	d.script(t, doctest.Line(t, "providers.md: ssh web-2", "web-2", "quiet-1"))
+	d.script(t, doctest.Line(t, "providers.md: rollout resume web", "web", "quiet"))
+	d.waitReady("quiet", 1)
+	if events := d.pv("events"); strings.Contains(events, "RestartBegun") {
+		t.Errorf("the machine was restarted:\n%s", events)
 	}
 }
