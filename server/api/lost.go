@@ -45,8 +45,8 @@ func loseMachines(provider string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: provider}}}
 }
 
-// silent returns an error if a provider does not answer for the account of its machines. One listed machine counts as an answer, because abandoned machines are deleted as
-// soon as the provider lists them.
+// silent returns an error if a provider does not answer for the account of its machines. One listed machine counts as an answer, because
+// abandoned machines are deleted as soon as the provider lists them.
 func (s *infraService) silent(ctx context.Context, snapshot *state.Snapshot, name string) error {
 	p, err := s.Providers.Provider(name)
 	if err != nil {

@@ -33,10 +33,6 @@ func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 	}
 }
 
-func (a *applier) networkName(p *provisionrv1.Pool) string {
-	return a.NetworkOf(p).GetMetadata().GetName()
-}
-
 // rollOutSettings gives a new generation to each pool that has earlier settings of a network in the request. It runs after the
 // request's pools are written, so that a pool among them gets one generation for both changes.
 func (a *applier) rollOutSettings() *errs.Error {

@@ -132,7 +132,7 @@ func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed s
 		a.Delete(claim)
 	}
 	if present.GetSpec().GetProvider() != wanted.GetSpec().GetProvider() {
-		if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.NetworkOf(p).GetMetadata().GetName() == name }); pool != "" {
+		if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.networkName(p) == name }); pool != "" {
 			return inUse("network", name, "pool "+pool).WithHint("its provider cannot change while a pool uses it")
 		}
 	}
@@ -144,7 +144,7 @@ func (a *applier) deleteNetwork(name string) *errs.Error {
 	if network == nil {
 		return notFound("network", name)
 	}
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.NetworkOf(p).GetMetadata().GetName() == name }); pool != "" {
+	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.networkName(p) == name }); pool != "" {
 		return inUse("network", name, "pool "+pool)
 	}
 	for _, claim := range slices.Collect(a.Claims(name)) {
@@ -212,4 +212,8 @@ func (a *applier) releaseAddress(claim *provisionrv1.AddressClaim, machine strin
 	free := proto.CloneOf(claim)
 	free.Machine, free.Released, free.Metadata.Version = "", a.version.GetIndex(), a.version
 	a.Put(free)
+}
+
+func (a *applier) networkName(p *provisionrv1.Pool) string {
+	return a.NetworkOf(p).GetMetadata().GetName()
 }

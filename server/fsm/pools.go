@@ -22,8 +22,9 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 		return errs.New(errs.Invalid, "pool %s has no spec", clip(name, maxName))
 	}
 	current := a.CurrentRevision(present)
-	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) &&
-		maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets()) && proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
+	sameSecrets := maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets())
+	sameSettings := proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
+	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) && sameSecrets && sameSettings
 	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
 	if err != nil || what == unchanged {
 		return err
@@ -96,8 +97,7 @@ func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 
 // keepsPlace refuses to move a pool that has machines to another provider, network or zone.
 func (a *applier) keepsPlace(present, pool *provisionrv1.Pool) *errs.Error {
-	network := func(p *provisionrv1.Pool) string { return a.NetworkOf(p).GetMetadata().GetName() }
-	moved := state.ProviderName(present) != state.ProviderName(pool) || network(present) != network(pool) ||
+	moved := state.ProviderName(present) != state.ProviderName(pool) || a.networkName(present) != a.networkName(pool) ||
 		a.ZoneName(present) != a.ZoneName(pool)
 	if !moved || !a.hasMachines(pool.GetMetadata().GetName()) {
 		return nil
