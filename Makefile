@@ -115,7 +115,7 @@ test-all-race: ## Run every unit test at full depth under the race detector (lon
 
 # Providers change settings of the host and compare them in the end: one at a time.
 PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap
-PROVIDERS := ./server/host/network ./server/provider/local ./server/provider/qemu/...
+PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
 
 .PHONY: test-machine
 test-machine: build ## Run the tests that boot real machines (root)

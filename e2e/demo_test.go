@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/host"
+	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // TestDemo is what the README promises of `make demo` and `make demo-down`. In between, it changes the demo's ensemble.

@@ -7,8 +7,8 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/host/archive"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // changeRoot runs a command in another root file system that has this host's kernel, devices, network and packages that were

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/host/archive"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
-	"github.com/provisionr/provisionr/server/host/network"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/network"
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )

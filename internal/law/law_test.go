@@ -84,10 +84,9 @@ func TestForbidden(t *testing.T) {
 func TestSiblings(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, parent := range []string{"agent/resource", "server/provider"} {
-			// The conformance suite is no provider; it may have the simulated cloud for its stage.
-			own := path.Dir(p.ImportPath) == module+parent && path.Base(p.ImportPath) != "providertest"
 			for _, imported := range p.Imports {
-				if own && path.Dir(imported) == module+parent && path.Base(imported) != "providertest" {
+				// server/provider/host is no provider, but what those on the server's own host share.
+				if path.Dir(p.ImportPath) == module+parent && path.Dir(imported) == module+parent && imported != module+"server/provider/host" {
 					t.Errorf("%s imports its sibling %s", p.ImportPath, imported)
 				}
 			}
@@ -105,7 +104,7 @@ func TestOwners(t *testing.T) {
 		{"github.com/google/btree", []string{"server/state"}},
 		{"github.com/miekg/dns", []string{"dnsserver", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
-		{"github.com/vishvananda/netlink", []string{"server/host", "server/provider/local", "e2e"}},
+		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "agent", "e2e"}},
 		{"github.com/aws/aws-sdk-go-v2", []string{"server/provider/aws", "server/backup"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
 		{"github.com/prometheus", []string{"server/metrics"}},

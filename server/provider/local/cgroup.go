@@ -3,7 +3,7 @@ package local
 import (
 	"path/filepath"
 
-	"github.com/provisionr/provisionr/server/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 

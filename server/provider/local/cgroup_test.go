@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 )
 
 // TestGroupIsDestroyedByTwo: a server that terminates a machine and a person who clears up may do so at the same time.

@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/files"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 

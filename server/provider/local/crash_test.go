@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/server/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 )
 
 // testIsolation is root inside, trying: each script must fail. They run through Enter, which is what exec could use at

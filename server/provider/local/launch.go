@@ -11,10 +11,10 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
-	"github.com/provisionr/provisionr/server/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 

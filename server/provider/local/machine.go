@@ -5,8 +5,8 @@ import (
 	"io/fs"
 	"net/netip"
 
-	"github.com/provisionr/provisionr/server/host"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 

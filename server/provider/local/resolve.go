@@ -5,8 +5,8 @@ import (
 	"runtime"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // Resolve implements provider.Provider: containers have the host's architecture and no types, images or prices.

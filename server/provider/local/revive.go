@@ -8,8 +8,8 @@ import (
 	"os"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host/network"
-	"github.com/provisionr/provisionr/server/host/process"
+	"github.com/provisionr/provisionr/server/provider/host/network"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 // abandoned reports whether a machine should be running although both its init and its keeper are gone.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // Prepare returns the path of the default root file system, building it if needed. A build takes one to two minutes and reports to

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // probeDeadline bounds the test boot with KVM, which normally takes a second or two.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/provisionr/provisionr/server/host"
+	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 

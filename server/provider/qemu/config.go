@@ -11,12 +11,12 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/archive"
-	"github.com/provisionr/provisionr/server/host/machines"
-	"github.com/provisionr/provisionr/server/host/network"
-	"github.com/provisionr/provisionr/server/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/machines"
+	"github.com/provisionr/provisionr/server/provider/host/network"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 

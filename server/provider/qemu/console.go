@@ -7,9 +7,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/files"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 const (

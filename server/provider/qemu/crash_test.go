@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 

@@ -15,12 +15,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
-	"github.com/provisionr/provisionr/server/host/files"
-	"github.com/provisionr/provisionr/server/host/network"
-	"github.com/provisionr/provisionr/server/host/process"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/network"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 

@@ -7,11 +7,11 @@ import (
 	"net/netip"
 	"path/filepath"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
-	"github.com/provisionr/provisionr/server/host/files"
-	"github.com/provisionr/provisionr/server/host/process"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 const recordFile = "vm.json"

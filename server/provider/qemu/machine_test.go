@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/files"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // TestLife: launches are repeated, servers restart, machines are killed and end by themselves.

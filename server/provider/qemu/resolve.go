@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/network"
-	"github.com/provisionr/provisionr/server/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/network"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host/network"
+	"github.com/provisionr/provisionr/server/provider/host/network"
 )
 
 // abandoned reports whether a machine was stopped by a host reboot, or left paused by a server that exited.

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host/files"
-	"github.com/provisionr/provisionr/server/host/machines"
-	"github.com/provisionr/provisionr/server/host/process"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/machines"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 // The control loop replaces a silent machine that is listed as stopped, which would delete the disks that Run is about to boot.

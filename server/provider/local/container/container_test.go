@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/host/process"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 func TestRecord(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host/process"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 // keeper boots the machine and handles its reboots. It needs neither the server nor the host's file systems.

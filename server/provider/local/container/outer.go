@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host"
+	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // Init is the helpers' main function: args are the arguments after [Command]. It returns the exit status.

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/provisionr/provisionr/server/host/files"
-	"github.com/provisionr/provisionr/server/host/process"
+	"github.com/provisionr/provisionr/server/provider/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
 // recordFile is where the keeper records the machine's init, in the machine's directory.

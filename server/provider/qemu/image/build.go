@@ -10,9 +10,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/provisionr/provisionr/server/host/archive"
-	"github.com/provisionr/provisionr/server/host/files"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // Builder builds images of the distribution's packages, one for a release.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // Source is a user's own image.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 func TestWithoutSources(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/ntp"
-	"github.com/provisionr/provisionr/server/host/files"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // Serve serves the package proxy and NTP on the gateways of all current and future networks until ctx ends. Networks that are

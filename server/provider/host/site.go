@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host/archive"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host/archive"
 )
 
 // Site configures where a provider stores its machines on this host and where it gets their packages.

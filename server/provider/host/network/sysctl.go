@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/provisionr/provisionr/server/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // sysctl is a host-wide setting for which machines need a minimum value.

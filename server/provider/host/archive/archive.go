@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/provisionr/provisionr/server/host/aptcache"
-	"github.com/provisionr/provisionr/server/host/rootfs"
+	"github.com/provisionr/provisionr/server/provider/host/aptcache"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
 // Config of an Archive.

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // Restart calls reset under the lock of a machine that exists and is not terminated. It returns provider errors.

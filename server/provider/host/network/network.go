@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/files"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // proxyPort is where the apt proxy listens on every gateway.

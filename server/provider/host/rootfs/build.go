@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/host/files"
+	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
 // Builder makes root file systems.

@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/server/host"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // checkOverlap refuses a range that the host already has on another link: machines or the host's own network would be cut off.

@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/provisionr/provisionr/server/host"
-	"github.com/provisionr/provisionr/server/host/cgroup"
-	"github.com/provisionr/provisionr/server/host/network"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/cgroup"
+	"github.com/provisionr/provisionr/server/provider/host/network"
 )
 
 // killTimeout bounds the wait for killed processes; only one that is stuck in the kernel takes longer.
