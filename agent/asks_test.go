@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/confirm"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

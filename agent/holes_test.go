@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent"
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/upgrade"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

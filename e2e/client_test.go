@@ -22,8 +22,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 	"github.com/provisionr/provisionr/internal/contexts"
-	"github.com/provisionr/provisionr/internal/doctest"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/signin/issuertest"
+	"github.com/provisionr/provisionr/e2e/support/issuertest"
 )
 
 // TestConsole runs the browser tests in console/ against a real server, a real issuer and local machines. CONSOLE_SUITE selects

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // repo is the root of the checkout; the binaries are in its bin/.

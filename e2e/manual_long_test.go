@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // TestGettingStarted follows the walk-through on real machines, and then the pages that use its pool.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // web is a small pool whose packages are light, so that most of the time is ours.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 const quiet = `

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 const ownPlatform = `

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/internal/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

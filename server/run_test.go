@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/internal/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 // hooked is a change during which something else happens.

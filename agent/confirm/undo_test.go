@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/converge"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestRestore(t *testing.T) {

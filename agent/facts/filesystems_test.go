@@ -3,7 +3,7 @@ package facts
 import (
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

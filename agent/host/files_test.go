@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestWriteFile(t *testing.T) {

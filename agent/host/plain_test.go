@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestPlainPaths(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/identity"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"

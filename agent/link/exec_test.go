@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/agent/agenttest"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

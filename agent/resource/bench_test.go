@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/hosts"
 	"github.com/provisionr/provisionr/agent/resource/ntp"
@@ -20,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/resolver"
 	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/agent/resource/user"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -12,12 +12,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/agent/agenttest"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )

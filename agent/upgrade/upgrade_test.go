@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/programs"
 	"github.com/provisionr/provisionr/agent/upgrade"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )

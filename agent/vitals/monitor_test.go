@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/vitals"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 // identity is what the servers say of themselves, and cookieSecret what makes their cookies, in hexadecimal: all have the

@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/transfer"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 const (

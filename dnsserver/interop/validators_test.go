@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/transfer"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 // world is our server with one zone of each kind, and the keys of the signed ones.

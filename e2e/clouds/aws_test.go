@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/aws"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 )
 
 // amazon is EC2. A foreign one is reached at an address that is not the vendor's: then the provider trusts less in it.

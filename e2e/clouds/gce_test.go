@@ -12,11 +12,11 @@ import (
 
 	"google.golang.org/api/compute/v1"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 )
 
 // google is Compute Engine.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 )
 
 // script breaks single calls, and ends servers at single points.

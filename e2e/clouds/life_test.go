@@ -12,10 +12,10 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/internal/memnet"
+	"github.com/provisionr/provisionr/e2e/support/memnet"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
 

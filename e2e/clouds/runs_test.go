@@ -12,7 +12,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 )
 
 var (

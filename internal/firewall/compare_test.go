@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/e2e/support/firewalltest"
 	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/firewall/firewalltest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 

@@ -66,6 +66,7 @@ func TestForbidden(t *testing.T) {
 		{"cloudinit", "agent"}, {"cloudinit", "server"},
 		{"client", "server"}, {"client", "agent"}, {"client", "cmd"},
 		{"server", "cmd"}, {"agent", "cmd"},
+		{"server", "e2e"}, {"agent", "e2e"}, {"internal", "e2e"}, {"cmd", "e2e"}, {"client", "e2e"}, {"dnsserver", "e2e"}, {"cloudinit", "e2e"},
 		{"server/api", "server/fsm"}, {"server/console", "server/fsm"}, {"server/console", "server/state"},
 		{"agent", "proto/provisionr"}, {"agent", "proto/raftlog"}, {"agent", "proto/member"},
 	}
@@ -105,13 +106,13 @@ func TestOwners(t *testing.T) {
 		{"github.com/miekg/dns", []string{"dnsserver", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
 		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "agent", "e2e"}},
-		{"github.com/aws/aws-sdk-go-v2", []string{"server/provider/aws", "server/backup"}},
+		{"github.com/aws/aws-sdk-go-v2", []string{"server/provider/aws", "server/backup", "e2e/support/ec2test"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
 		{"github.com/prometheus", []string{"server/metrics"}},
 		{"go.opentelemetry.io", []string{"server/tracing"}},
 		{"filippo.io/age", []string{"server/backup"}},
-		{"github.com/aws/smithy-go", []string{"server/provider/aws"}},
-		{"google.golang.org/api", []string{"server/provider/gce"}},
+		{"github.com/aws/smithy-go", []string{"server/provider/aws", "e2e/support/ec2test"}},
+		{"google.golang.org/api", []string{"server/provider/gce", "e2e/support/gcetest"}},
 		{"github.com/gophercloud/gophercloud", []string{"server/provider/openstack"}},
 	}
 	for _, p := range packages(t) {

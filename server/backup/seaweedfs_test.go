@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 // startSeaweedFS starts an S3 server that checks signatures, and returns a destination in an empty bucket.

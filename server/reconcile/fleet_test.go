@@ -11,12 +11,12 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/reconcile"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
 

@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 	"github.com/provisionr/provisionr/server/provider/sim"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 	"google.golang.org/protobuf/proto"
 )

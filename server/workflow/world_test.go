@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -19,7 +20,6 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/reconcile"
-	"github.com/provisionr/provisionr/server/reconcile/reconciletest"
 	"github.com/provisionr/provisionr/server/state"
 )
 

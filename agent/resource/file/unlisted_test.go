@@ -9,9 +9,9 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

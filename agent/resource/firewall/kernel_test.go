@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 // TestKernel loads rules into a real kernel, in a network namespace of its own.

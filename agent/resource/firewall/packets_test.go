@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/e2e/support/firewalltest"
 	policy "github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/firewall/firewalltest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 func TestAccount(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // noQuota is why the suite's case about the quota at Resolve is left out.

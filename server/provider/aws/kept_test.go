@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 // withDisks is the request of a machine of slot zk-1 whose disks from the second on are kept: as long as the slot has none of its own,

@@ -19,10 +19,10 @@ import (
 	signer "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // maimed makes of the strict server one of those that know less of EC2 than AWS does.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 // TestSubnetOfEachZone: machines with a public address are where such addresses lead somewhere, the others where there is another way out.

@@ -8,9 +8,9 @@ import (
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 // TestLabelsAreOnAll that is made, and come to a group that has been there before.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 // TestPlanRefusesWhatLaunchesWould: each of these would fail one machine after the other.

@@ -13,10 +13,10 @@ import (
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 
-	"github.com/provisionr/provisionr/internal/memnet"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/memnet"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
 )
 
 // cloud is an EC2 on loopback, with what tests do to it.

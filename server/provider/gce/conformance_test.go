@@ -21,11 +21,11 @@ import (
 
 	"google.golang.org/api/compute/v1"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 const tokenSecret = "ya29.secret-of-the-test"

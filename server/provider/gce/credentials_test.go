@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 // TestEndpointWithCA reaches the API by TLS with the spec alone.

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 // An old rule stays until its replacement exists, unless only its removal can make room in the quota.

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/api/compute/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 const cluster = "c1"

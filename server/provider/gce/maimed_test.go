@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // maimed makes of the strict server one of those that know less of the API than Google does.

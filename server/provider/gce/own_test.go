@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/api/compute/v1"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 // TestWhatThePeopleOfAProjectBring: labels and keys are on all that is made, and machines have network tags beside their pool's.

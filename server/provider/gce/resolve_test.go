@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 func TestResolve(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/api/compute/v1"
 
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
 )
 
 // TestSharedNetwork: the firewall rules of a network that another project shares are that project's.

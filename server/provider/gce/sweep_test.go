@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/server/provider/gce/gcetest"
+	"github.com/provisionr/provisionr/e2e/support/gcetest"
 )
 
 // TestSlowSweep has a list look for disks at an API that does not answer: a machine's end must not wait for that.

@@ -8,10 +8,10 @@ import (
 	"os"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 func TestConformance(t *testing.T) {

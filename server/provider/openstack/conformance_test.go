@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // noCinder is why the suite's cases about kept disks are left out here: TestKeptDisks has them.

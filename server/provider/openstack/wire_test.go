@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/server/provider/providertest"
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 )
 
 // wire is what is between the provider and the cloud: it counts calls, and makes of them what networks and proxies do.

@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // crashSite configures the server that TestCrash kills.

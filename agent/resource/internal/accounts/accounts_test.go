@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/host/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 const passwd = `root:x:0:0:root:/root:/bin/bash

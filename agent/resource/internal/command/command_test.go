@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestRun(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func check(t *testing.T, h *host.Host, f *conffile.File, seen *conffile.Seen) string {

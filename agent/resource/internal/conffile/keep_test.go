@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestTheFirstOriginalIsKeptAndComesBack(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/host/hosttest"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 func TestFilesGetTheirLabels(t *testing.T) {

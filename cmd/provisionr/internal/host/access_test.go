@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/server/signin/issuertest"
+	"github.com/provisionr/provisionr/e2e/support/issuertest"
 )
 
 const twoTeams = `

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/doctest"
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // doc returns a command line of the manual; see doctest.Line.

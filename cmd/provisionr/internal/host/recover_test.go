@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/porttest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 // site is a cluster whose servers are processes, which are killed and repaired as an operator would.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/simulated"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/contexts"
-	"github.com/provisionr/provisionr/internal/porttest"
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/provider/sim"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/memnet"
+	"github.com/provisionr/provisionr/e2e/support/memnet"
 )
 
 // Config of a server. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.

@@ -17,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 func credentialsOf(creds aws.Credentials) aws.CredentialsProvider {

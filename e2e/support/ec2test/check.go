@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test/model"
+	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 )
 
 // handler runs an action whose parameters have passed the model.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 // TestBoto drives the server with the vendor's Python client (Debian: python3-boto3), so that the server and our provider

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test/model"
+	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 )
 
 // The bounds of a request's body and of the violations that are kept.

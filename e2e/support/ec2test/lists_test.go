@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ssm"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 func TestPagesAndFilters(t *testing.T) {

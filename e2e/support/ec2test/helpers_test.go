@@ -15,7 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 // cloud is a server with the vendor's clients.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/firewalltest"
 	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/firewall/firewalltest"
 	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/server/provider"
 )

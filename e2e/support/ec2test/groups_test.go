@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 func tcp(port int32, cidr string) types.IpPermission {

@@ -65,7 +65,7 @@ func TestEveryCommandHasATest(t *testing.T) {
 }
 
 func TestMakeTargetsExist(t *testing.T) {
-	makefile := readFile(t, "../../Makefile")
+	makefile := readFile(t, "../../../Makefile")
 	for line := range notRun {
 		if target, ok := strings.CutPrefix(line, "make "); ok && !strings.Contains(makefile, "\n"+target+":") {
 			t.Errorf("the Makefile has no target %s", target)
@@ -81,7 +81,7 @@ func TestSnippets(t *testing.T) {
 }
 
 func testSource(t *testing.T, dir string) (source string) {
-	paths, err := filepath.Glob(filepath.Join("../..", dir, "*_test.go"))
+	paths, err := filepath.Glob(filepath.Join("../../..", dir, "*_test.go"))
 	if err != nil {
 		t.Fatal(err)
 	}

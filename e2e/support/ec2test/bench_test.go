@@ -5,7 +5,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
 // BenchmarkList lists 1,000 instances in one page, as a provider polls.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/provisionr/provisionr/server/provider/aws/ec2test/model"
+	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 )
 
 func load(tb testing.TB) *model.Models {

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/providertest"
 )
 
 // slowServer takes a second for each request, and gives up when the caller does.

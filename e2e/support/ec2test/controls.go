@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/memnet"
+	"github.com/provisionr/provisionr/e2e/support/memnet"
 )
 
 // Start makes a server that fails the test at its end if there was any violation.
