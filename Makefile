@@ -43,16 +43,10 @@ build: agent ## Build the server and CLI, the agent and its helper, into bin/
 	@$(GOBUILD) -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
 
-# Every machine downloads the agent, so it is built for size: functions are packed tightly, gRPC's tracing page is left out, and
-# only the runtime and the inner loops of cryptography and decompression use inlining.
-INLINED := runtime internal/... sync/... math math/bits crypto/internal/... compress/flate bytes unicode/utf8
-SMALL   := -gcflags=all=-l $(foreach p,$(INLINED),-gcflags=$(p)=) -gcflags=internal/poll=-l
-
 .PHONY: agent
 agent: ## Build the agent alone
 	@echo "building the agent"
-	@go build -trimpath -tags grpcnotrace -ldflags='$(LDFLAGS) -funcalign=4' $(SMALL) \
-		-o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
+	@$(GOBUILD) -o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
 
 PLUGINS ?= $(HOME)/.terraform.d/plugins
 
