@@ -10,10 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/aws"
-	"github.com/provisionr/provisionr/server/provider/gce"
 	"github.com/provisionr/provisionr/server/provider/local"
-	"github.com/provisionr/provisionr/server/provider/openstack"
 	"github.com/provisionr/provisionr/server/provider/qemu"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/provider/static"
@@ -30,16 +27,13 @@ type builder struct {
 	host bool
 }
 
-// builders returns all kinds of providers by their field name in a manifest. A new kind is registered here.
+// builders returns the kinds of providers that need no cloud, by their field name in a manifest.
 func builders() map[string]builder {
 	return map[string]builder{
-		"local":     {build: (*Server).buildLocal, bound: true, host: true, capabilities: constant(new(local.Provider).Capabilities())},
-		"qemu":      {build: (*Server).buildQemu, bound: true, host: true, capabilities: constant(new(qemu.Provider).Capabilities())},
-		"sim":       {build: (*Server).buildSim, bound: true, capabilities: simCapabilities},
-		"static":    {build: (*Server).buildStatic},
-		"aws":       {build: (*Server).buildAws},
-		"gce":       {build: (*Server).buildGce},
-		"openstack": {build: (*Server).buildOpenstack},
+		"local":  {build: (*Server).buildLocal, bound: true, host: true, capabilities: constant(new(local.Provider).Capabilities())},
+		"qemu":   {build: (*Server).buildQemu, bound: true, host: true, capabilities: constant(new(qemu.Provider).Capabilities())},
+		"sim":    {build: (*Server).buildSim, bound: true, capabilities: simCapabilities},
+		"static": {build: (*Server).buildStatic},
 	}
 }
 
@@ -47,7 +41,22 @@ func constant(c provider.Capabilities) func(*provisionrv1.Provider) provider.Cap
 	return func(*provisionrv1.Provider) provider.Capabilities { return c }
 }
 
-func builderOf(p *provisionrv1.Provider) builder { return builders()[spec.ProviderKind(p)] }
+func builderOf(p *provisionrv1.Provider) builder {
+	b, ok := builders()[spec.ProviderKind(p)]
+	if !ok && spec.ProviderKind(p) != "" {
+		b.build = (*Server).buildCloud
+	}
+	return b
+}
+
+func (s *Server) buildCloud(p *provisionrv1.Provider) (provider.Provider, error) {
+	for _, kind := range s.config.Kinds {
+		if kind.Name == spec.ProviderKind(p) {
+			return kind.New(provider.Env{ClusterID: s.cluster(), Logger: s.providerLog(p)}, p)
+		}
+	}
+	return nil, provider.Errorf(provider.Invalid, "this server was built without providers of kind %s: use a release, or `make build`", spec.ProviderKind(p))
+}
 
 // buildLocal returns the provider that startLocal started.
 func (s *Server) buildLocal(*provisionrv1.Provider) (provider.Provider, error) {
@@ -73,28 +82,10 @@ func simCapabilities(p *provisionrv1.Provider) provider.Capabilities {
 	return sim.Capabilities(p.GetSpec().GetSim())
 }
 
-func (s *Server) buildAws(p *provisionrv1.Provider) (provider.Provider, error) {
-	return aws.New(aws.Config{
-		ClusterID: s.cluster(), Spec: p.GetSpec().GetAws(), CallsPerSecond: p.GetSpec().GetCallsPerSecond(), Logger: s.providerLog(p),
-	})
-}
-
-func (s *Server) buildGce(p *provisionrv1.Provider) (provider.Provider, error) {
-	return gce.New(gce.Config{
-		ClusterID: s.cluster(), Spec: p.GetSpec().GetGce(), CallsPerSecond: p.GetSpec().GetCallsPerSecond(), Logger: s.providerLog(p),
-	})
-}
-
 func (s *Server) buildQemu(p *provisionrv1.Provider) (provider.Provider, error) {
 	name := p.GetMetadata().GetName()
 	return qemu.New(qemu.Config{
 		Site: s.site(name, filepath.Join(QemuDir(s.config.DataDir), name), s.providerLog(p)), Spec: p.GetSpec().GetQemu(),
-	})
-}
-
-func (s *Server) buildOpenstack(p *provisionrv1.Provider) (provider.Provider, error) {
-	return openstack.New(openstack.Config{
-		ClusterID: s.cluster(), Spec: p.GetSpec().GetOpenstack(), CallsPerSecond: p.GetSpec().GetCallsPerSecond(), Logger: s.providerLog(p),
 	})
 }
 

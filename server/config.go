@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/backup"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/signin"
 )
@@ -71,6 +72,8 @@ type Config struct {
 	Ready func()
 	// CacheDir holds providers' reproducible data, shared by all clusters on the host. Default: /var/cache/provisionr.
 	CacheDir string
+	// Kinds are the kinds of providers that this member can create. The machines of any other count as unknown.
+	Kinds []provider.Kind
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
 	// Notify lists the targets to notify of rollouts that need a person, while this member leads; see notify.Parse.

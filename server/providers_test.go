@@ -164,16 +164,6 @@ func TestBrokenKeepsItsCapabilities(t *testing.T) {
 	}
 }
 
-// Every kind that a manifest can name has a builder.
-func TestEveryKindIsBuilt(t *testing.T) {
-	fields := (&provisionrv1.ProviderSpec{}).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
-	for i := range fields.Len() {
-		if kind := fields.Get(i).JSONName(); builders()[kind].build == nil {
-			t.Errorf("no builder for %s", kind)
-		}
-	}
-}
-
 // levels is a Raft that this member leads.
 type levels struct {
 	store  *state.Store

@@ -12,5 +12,5 @@ func run(s cli.Streams, args []string) int {
 	if len(args) > 0 && args[0] == local.InitCommand {
 		return local.Init(args[1:])
 	}
-	return cli.Main(host.NewRoot(s), s, args)
+	return cli.Main(host.NewRoot(s, clouds()...), s, args)
 }

@@ -163,3 +163,18 @@ func TestCommandLineIsPortable(t *testing.T) {
 		}
 	}
 }
+
+// TestDemoLinksNoCloud checks that the build for `make demo` needs no cloud's SDK.
+func TestDemoLinksNoCloud(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", "-tags=noclouds", module+"cmd/provisionr").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for dep := range strings.FieldsSeq(string(out)) {
+		for _, sdk := range []string{"github.com/aws/", "google.golang.org/api/", "cloud.google.com/", "github.com/gophercloud/"} {
+			if strings.HasPrefix(dep, sdk) {
+				t.Errorf("the build with the tag noclouds links %s", dep)
+			}
+		}
+	}
+}

@@ -13,33 +13,33 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Kind classifies a provider's error by how the caller should react.
-type Kind string
+// ErrorKind classifies a provider's error by how the caller should react.
+type ErrorKind string
 
 // The kinds. Every error that is not an *Error counts as Unknown.
 const (
 	// NotFound: the named resource does not exist. Terminate never returns it.
-	NotFound Kind = "not_found"
+	NotFound ErrorKind = "not_found"
 	// NoCapacity: the provider has no room for such a machine now. Try again later or elsewhere.
-	NoCapacity Kind = "no_capacity"
+	NoCapacity ErrorKind = "no_capacity"
 	// QuotaExceeded: the account's limit is reached. Try again later; an operator may have to raise it.
-	QuotaExceeded Kind = "quota_exceeded"
+	QuotaExceeded ErrorKind = "quota_exceeded"
 	// RateLimited: too many calls. Try again after Error.After.
-	RateLimited Kind = "rate_limited"
+	RateLimited ErrorKind = "rate_limited"
 	// Unauthorized: the credentials are missing or rejected. An operator has to fix them.
-	Unauthorized Kind = "unauthorized"
+	Unauthorized ErrorKind = "unauthorized"
 	// Held: a disk or address of the slot is attached to another existing instance. The call may have taken effect; retry it.
-	Held Kind = "held"
+	Held ErrorKind = "held"
 	// Invalid: the request can never succeed as it is.
-	Invalid Kind = "invalid"
+	Invalid ErrorKind = "invalid"
 	// Unknown: the call may or may not have taken effect.
-	Unknown Kind = "unknown"
+	Unknown ErrorKind = "unknown"
 )
 
 // errorDomain marks our error details on the wire (google.rpc.ErrorInfo.domain).
 const errorDomain = "provider.provisionr"
 
-var codeOf = map[Kind]codes.Code{
+var codeOf = map[ErrorKind]codes.Code{
 	NotFound: codes.NotFound, NoCapacity: codes.ResourceExhausted, QuotaExceeded: codes.ResourceExhausted,
 	RateLimited: codes.ResourceExhausted, Unauthorized: codes.PermissionDenied, Invalid: codes.InvalidArgument,
 	Held: codes.FailedPrecondition, Unknown: codes.Unavailable,
@@ -47,7 +47,7 @@ var codeOf = map[Kind]codes.Code{
 
 // Error is a provider's error. Message is lower case, without a full stop and without secrets.
 type Error struct {
-	Kind    Kind
+	Kind    ErrorKind
 	Message string
 	// After is how long to wait before the next call; zero leaves it to the caller.
 	After time.Duration
@@ -56,7 +56,7 @@ type Error struct {
 }
 
 // Errorf makes an error of a kind; format may wrap a cause with %w.
-func Errorf(kind Kind, format string, args ...any) *Error {
+func Errorf(kind ErrorKind, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Kind: kind, Message: err.Error(), Err: errors.Unwrap(err)}
 }
@@ -85,7 +85,7 @@ func (e *Error) GRPCStatus() *status.Status {
 }
 
 // KindOf returns the kind of err: Unknown for every error that is not of this package, "" for nil.
-func KindOf(err error) Kind {
+func KindOf(err error) ErrorKind {
 	var e *Error
 	switch {
 	case err == nil:
@@ -97,7 +97,7 @@ func KindOf(err error) Kind {
 }
 
 // Reclassify changes the kind of err to the given one if it is among from. Other errors, and nil, are returned unchanged.
-func Reclassify(err error, to Kind, from ...Kind) error {
+func Reclassify(err error, to ErrorKind, from ...ErrorKind) error {
 	if !slices.Contains(from, KindOf(err)) {
 		return err
 	}
@@ -142,8 +142,8 @@ func FromRPC(err error) error {
 	for _, d := range s.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			if _, ok := codeOf[Kind(d.GetReason())]; ok && d.GetDomain() == errorDomain {
-				e.Kind = Kind(d.GetReason())
+			if _, ok := codeOf[ErrorKind(d.GetReason())]; ok && d.GetDomain() == errorDomain {
+				e.Kind = ErrorKind(d.GetReason())
 			}
 		case *errdetails.RetryInfo:
 			e.After = max(0, d.GetRetryDelay().AsDuration())

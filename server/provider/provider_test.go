@@ -14,7 +14,7 @@ import (
 )
 
 func TestErrorCrossesRPC(t *testing.T) {
-	for _, kind := range []provider.Kind{
+	for _, kind := range []provider.ErrorKind{
 		provider.NotFound, provider.NoCapacity, provider.QuotaExceeded, provider.RateLimited, provider.Unauthorized,
 		provider.Invalid, provider.Unknown,
 	} {
@@ -59,7 +59,7 @@ func TestRegistry(t *testing.T) {
 }
 
 func TestUncertain(t *testing.T) {
-	for kind, want := range map[provider.Kind]provider.Kind{
+	for kind, want := range map[provider.ErrorKind]provider.ErrorKind{
 		provider.NotFound: provider.Unknown, provider.Invalid: provider.Unknown, provider.QuotaExceeded: provider.Unknown, provider.NoCapacity: provider.Unknown,
 		provider.Unauthorized: provider.Unauthorized, provider.RateLimited: provider.RateLimited, provider.Unknown: provider.Unknown,
 	} {

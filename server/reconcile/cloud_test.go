@@ -92,7 +92,7 @@ func TestChangeWhileRefused(t *testing.T) {
 }
 
 func TestResolveErrors(t *testing.T) {
-	for kind, want := range map[provider.Kind]string{
+	for kind, want := range map[provider.ErrorKind]string{
 		provider.Invalid: "MachineFailed", provider.QuotaExceeded: "LaunchDelayed", provider.Unauthorized: "ProviderUnauthorized",
 	} {
 		t.Run(string(kind), func(t *testing.T) {

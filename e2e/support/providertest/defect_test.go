@@ -141,7 +141,7 @@ func (p defective) Launch(ctx context.Context, r provider.LaunchRequest) (provid
 	}
 	i, err := p.Provider.Launch(ctx, r)
 	kind := provider.KindOf(err)
-	as := func(kind provider.Kind) (provider.Instance, error) { return i, provider.Errorf(kind, "%w", err) }
+	as := func(kind provider.ErrorKind) (provider.Instance, error) { return i, provider.Errorf(kind, "%w", err) }
 	switch {
 	case p.is("a machine rises again") && err != nil && strings.Contains(err.Error(), "was terminated"):
 		p.cloud.Add(p.cluster, r.Request)

@@ -333,7 +333,7 @@ func (r *run) terminate(t *testing.T, p provider.Provider, i provider.Instance) 
 }
 
 // wants fails the test unless err is of the kind.
-func wants(t *testing.T, what string, err error, kind provider.Kind) bool {
+func wants(t *testing.T, what string, err error, kind provider.ErrorKind) bool {
 	t.Helper()
 	if err == nil || provider.KindOf(err) != kind {
 		t.Errorf("%s: %v (%q), want %s", what, err, provider.KindOf(err), kind)

@@ -66,6 +66,14 @@ var (
 	_ provider.DiskKeeper     = (*Provider)(nil)
 )
 
+// Kind creates the providers of the kind aws.
+func Kind() provider.Kind {
+	return provider.Kind{Name: "aws", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		spec := p.GetSpec()
+		return New(Config{ClusterID: env.ClusterID, Spec: spec.GetAws(), CallsPerSecond: spec.GetCallsPerSecond(), Logger: env.Logger})
+	}}
+}
+
 // New checks the configuration. It makes no call and reads no credentials: missing ones show at the first call.
 func New(config Config) (*Provider, error) {
 	switch {

@@ -16,7 +16,7 @@ import (
 
 // kindOf maps error codes to kinds ("Error codes for the Amazon EC2 API", Amazon EC2 Developer Guide; "Common errors" of Systems
 // Manager and STS). Codes not listed here are classified by pattern in kindOfCode.
-var kindOf = map[string]provider.Kind{
+var kindOf = map[string]provider.ErrorKind{
 	// Capacity is lacking for now or in this zone; another choice may succeed.
 	codeNoSpotRole:                         provider.NoCapacity,
 	"InsufficientAddressCapacity":          provider.NoCapacity,
@@ -121,7 +121,7 @@ var kindOf = map[string]provider.Kind{
 const codeNoSpotRole = "AuthFailure.ServiceLinkedRoleCreationNotPermitted"
 
 // kindOfCode classifies an AWS error code. status is the HTTP status, or 0 if unknown.
-func kindOfCode(code string, status int) provider.Kind {
+func kindOfCode(code string, status int) provider.ErrorKind {
 	if kind, ok := kindOf[code]; ok {
 		return kind
 	}

@@ -41,7 +41,7 @@ func TestClassify(t *testing.T) {
 	for _, test := range []struct {
 		code   string
 		status int
-		kind   provider.Kind
+		kind   provider.ErrorKind
 	}{
 		{"InsufficientInstanceCapacity", 500, provider.NoCapacity},
 		{"InsufficientFreeAddressesInSubnet", 400, provider.NoCapacity},
@@ -149,7 +149,7 @@ func TestMessageIsShort(t *testing.T) {
 
 func TestLaunchErrors(t *testing.T) {
 	p := newTestProvider(t, nil)
-	for code, kind := range map[string]provider.Kind{
+	for code, kind := range map[string]provider.ErrorKind{
 		"InvalidAMIID.NotFound": provider.Invalid, "InvalidSubnetID.NotFound": provider.Invalid, "InvalidKeyPair.NotFound": provider.Invalid,
 		"InvalidGroup.NotFound": provider.Unknown, "IdempotentParameterMismatch": provider.Unknown,
 		"IdempotentInstanceTerminated": provider.Unknown, "VcpuLimitExceeded": provider.QuotaExceeded,

@@ -90,7 +90,7 @@ func TestSpareMachine(t *testing.T) {
 
 // TestUnnumberedDisks: a machine that ended by itself left disks that do not say which they are.
 func TestUnnumberedDisks(t *testing.T) {
-	for kept, want := range map[int]provider.Kind{1: "", 2: provider.Invalid} {
+	for kept, want := range map[int]provider.ErrorKind{1: "", 2: provider.Invalid} {
 		c := startCloud(t, ec2test.Config{})
 		p := c.provider(t, "c1", nil)
 		i := launch(t, p, withDisks(t, p, "m-1", kept, false))

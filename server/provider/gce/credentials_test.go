@@ -43,7 +43,7 @@ func TestCredentials(t *testing.T) {
 	for _, test := range []struct {
 		name           string
 		issued, status int
-		want           provider.Kind
+		want           provider.ErrorKind
 		says           string
 	}{
 		{"good", 200, 0, "", ""},

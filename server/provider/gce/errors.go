@@ -150,7 +150,7 @@ func operationError(verb string, o *compute.Operation) error {
 
 // codeKind classifies the error code of an operation
 // (https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-vm-creation, resource availability, quota errors).
-func codeKind(code string, status int64) provider.Kind {
+func codeKind(code string, status int64) provider.ErrorKind {
 	switch {
 	case strings.Contains(code, "RATE_LIMIT"):
 		return provider.RateLimited

@@ -77,6 +77,14 @@ var (
 	_ provider.FirewallGroups = (*Provider)(nil)
 )
 
+// Kind creates the providers of the kind gce.
+func Kind() provider.Kind {
+	return provider.Kind{Name: "gce", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		spec := p.GetSpec()
+		return New(Config{ClusterID: env.ClusterID, Spec: spec.GetGce(), CallsPerSecond: spec.GetCallsPerSecond(), Logger: env.Logger})
+	}}
+}
+
 // New returns a provider. It makes no API call and reads no credentials.
 func New(c Config) (*Provider, error) {
 	switch {

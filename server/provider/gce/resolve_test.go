@@ -21,7 +21,7 @@ func TestResolve(t *testing.T) {
 		wish *provisionrv1.Wish
 		// want is type, zone and market of each choice, or what the error says
 		want []string
-		kind provider.Kind
+		kind provider.ErrorKind
 	}{
 		{"nothing said", wish(), []string{"e2-micro a", "e2-micro b", "e2-micro c", "e2-small a", "e2-small b", "e2-small c", "e2-medium a", "e2-medium b", "e2-medium c"}, ""},
 		{"processors are not shared", wish(hardware(&provisionrv1.Hardware{Cpus: 2, MemoryMib: 8000}), func(w *provisionrv1.Wish) {

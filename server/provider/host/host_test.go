@@ -39,7 +39,7 @@ func TestNames(t *testing.T) {
 }
 
 func TestUnknown(t *testing.T) {
-	for err, want := range map[error]provider.Kind{
+	for err, want := range map[error]provider.ErrorKind{
 		fs.ErrNotExist: provider.Unknown, provider.Errorf(provider.NoCapacity, "full"): provider.NoCapacity,
 		errs.New(errs.Unsupported, "no such program").WithHint("apt-get install it"): provider.Invalid,
 	} {

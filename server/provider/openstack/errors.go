@@ -73,7 +73,7 @@ func neutronType(err error) string {
 }
 
 // kindOf classifies a response according to the "Faults" and "Response codes" sections of the compute and network API references.
-func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.Kind, string) {
+func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string) {
 	kind, message := parse(r.Body)
 	if message == "" {
 		message = strings.ToLower(http.StatusText(r.Actual))

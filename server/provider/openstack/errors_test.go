@@ -26,7 +26,7 @@ func TestKinds(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		err  error
-		kind provider.Kind
+		kind provider.ErrorKind
 		says string
 	}{
 		{"nova's quota", response(403, `{"forbidden": {"code": 403, "message": "Quota exceeded for instances: Requested 1, but already used 2 of 2 instances"}}`),

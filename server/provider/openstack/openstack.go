@@ -67,6 +67,14 @@ var (
 	_ provider.DiskKeeper     = (*Provider)(nil)
 )
 
+// Kind creates the providers of the kind openstack.
+func Kind() provider.Kind {
+	return provider.Kind{Name: "openstack", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		spec := p.GetSpec()
+		return New(Config{ClusterID: env.ClusterID, Spec: spec.GetOpenstack(), CallsPerSecond: spec.GetCallsPerSecond(), Logger: env.Logger})
+	}}
+}
+
 // New checks the configuration. It makes no call and reads no credentials: both happen at the first use.
 func New(config Config) (*Provider, error) {
 	if config.ClusterID == "" {

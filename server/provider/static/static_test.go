@@ -75,7 +75,7 @@ func TestLaunch(t *testing.T) {
 			t.Errorf("%+v, %v", i, err)
 		}
 	}
-	for id, kind := range map[string]provider.Kind{"m-leaving": provider.Unknown, "m-never": provider.Unknown, "": provider.Invalid} {
+	for id, kind := range map[string]provider.ErrorKind{"m-leaving": provider.Unknown, "m-never": provider.Unknown, "": provider.Invalid} {
 		if _, err := launch(id); provider.KindOf(err) != kind {
 			t.Errorf("launch of %q: %v", id, err)
 		}

@@ -20,6 +20,7 @@ import (
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
 	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // firstServer creates the cluster and boots its machines.
@@ -30,6 +31,8 @@ const maxServers = 7
 
 // devFlags describe a development cluster on this host.
 type devFlags struct {
+	kinds []provider.Kind
+
 	name, data, cache, domain, cidr, agentDir string
 	port, dnsPort                             uint16
 	servers                                   int
@@ -40,8 +43,8 @@ type devFlags struct {
 }
 
 // NewDev returns the command `dev` with `dev down`.
-func NewDev(s cli.Streams) *cobra.Command {
-	var f devFlags
+func NewDev(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+	f := devFlags{kinds: kinds}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a whole cluster on this host, with machines as system containers",
@@ -164,6 +167,7 @@ func (f *devFlags) lockData() (release func(), err error) {
 func (f *devFlags) member(n int) *serverFlags {
 	shift := uint16(10 * (n - 1))
 	m := &serverFlags{
+		kinds: f.kinds,
 		// The first is firstServer.
 		name: "s" + strconv.Itoa(n), data: f.file("s" + strconv.Itoa(n)), advertise: "127.0.0.1",
 		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache, access: f.access,

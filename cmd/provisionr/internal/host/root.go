@@ -5,21 +5,23 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // NewRoot returns the complete command line: the client commands of package cli and the commands of this package.
-func NewRoot(s cli.Streams) *cobra.Command {
-	root := cli.New(s, NewServer(s), NewDev(s))
+// Its servers can create providers of the given kinds.
+func NewRoot(s cli.Streams, kinds ...provider.Kind) *cobra.Command {
+	root := cli.New(s, NewServer(s, kinds), NewDev(s, kinds))
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "cluster" {
-			cmd.AddCommand(newInit(s), newJoin(s), newRecover(s))
+			cmd.AddCommand(newInit(s, kinds), newJoin(s, kinds), newRecover(s))
 		}
 	}
 	return root
 }
 
-func newInit(s cli.Streams) *cobra.Command {
-	f := &serverFlags{bootstrap: true}
+func newInit(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+	f := &serverFlags{kinds: kinds, bootstrap: true}
 	return f.register(&cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster and run its first server",
@@ -29,8 +31,8 @@ func newInit(s cli.Streams) *cobra.Command {
 	})
 }
 
-func newJoin(s cli.Streams) *cobra.Command {
-	f := &serverFlags{}
+func newJoin(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+	f := &serverFlags{kinds: kinds}
 	cmd := f.register(&cobra.Command{
 		Use:   "join HOST:PORT",
 		Short: "Join a cluster and run one more server",

@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/notify"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 const notifyUsage = "where to send warnings and notices of halted or waiting changes: https://HOST/PATH for a webhook, or mailto:NAME@DOMAIN"
@@ -30,6 +31,8 @@ const minRemoveDeadAfter = 10 * time.Minute
 
 // serverFlags configure one server. `dev` fills them in itself.
 type serverFlags struct {
+	kinds []provider.Kind
+
 	name, data, advertise, joinToken, joinAddress string
 	clusterName, domain, agentDir, cidr, cache    string
 	listen, notify                                []string
@@ -45,8 +48,8 @@ type serverFlags struct {
 }
 
 // NewServer returns the command `server`.
-func NewServer(s cli.Streams) *cobra.Command {
-	f := &serverFlags{}
+func NewServer(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+	f := &serverFlags{kinds: kinds}
 	cmd := f.register(&cobra.Command{
 		Use:   "server",
 		Short: "Run one member of a cluster",
@@ -165,7 +168,7 @@ func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
 		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache, Simulate: simulate,
 		Notify: f.notify, NonVoting: f.nonVoting, HoldFeatureLevel: f.holdFeatureLevel, RemoveDeadAfter: f.removeDeadAfter, AuditDays: f.auditDays,
 		Logger: slog.New(slog.NewTextHandler(s.Err, &slog.HandlerOptions{Level: level})), LogLevel: level, OTLPEndpoint: f.otlpEndpoint,
-		Progress: func(line string) { fmt.Fprintln(s.Out, line) },
+		Progress: func(line string) { fmt.Fprintln(s.Out, line) }, Kinds: f.kinds,
 	}
 	if err := level.UnmarshalText([]byte(cmp.Or(f.logLevel, "info"))); err != nil {
 		return c, errs.New(errs.Invalid, "--log-level: %q is not a log level", f.logLevel).WithHint("use debug, info, warn or error")

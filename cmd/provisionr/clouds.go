@@ -1,0 +1,19 @@
+//go:build linux && !noserver && !noclouds
+
+package main
+
+import (
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/aws"
+	"github.com/provisionr/provisionr/server/provider/gce"
+	"github.com/provisionr/provisionr/server/provider/openstack"
+)
+
+// clouds returns the kinds of providers that need a cloud's SDK.
+func clouds() []provider.Kind {
+	return []provider.Kind{
+		aws.Kind(),
+		gce.Kind(),
+		openstack.Kind(),
+	}
+}

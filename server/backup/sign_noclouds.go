@@ -1,0 +1,13 @@
+//go:build noclouds
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"net/http"
+)
+
+func (bucket) sign(context.Context, string, string, []byte) (*http.Request, error) {
+	return nil, errors.New("this server was built without S3: use a release, or `make build`")
+}
