@@ -140,6 +140,180 @@ func (ProofState) EnumDescriptor() ([]byte, []int) {
 	return file_agent_v1_agent_proto_rawDescGZIP(), []int{1}
 }
 
+// Name lists all proofs, in the order in which they are shown. Users and the field assumption spell them in lower case and with
+// dots, such as dns.forward. The numbers are neither sent nor stored.
+type Proof_Name int32
+
+const (
+	Proof_NAME_UNSPECIFIED  Proof_Name = 0
+	Proof_OS                Proof_Name = 1
+	Proof_PACKAGES          Proof_Name = 2
+	Proof_FILES             Proof_Name = 3
+	Proof_USERS             Proof_Name = 4
+	Proof_HOSTNAME          Proof_Name = 5
+	Proof_DNS_FORWARD       Proof_Name = 6
+	Proof_DNS_REVERSE       Proof_Name = 7
+	Proof_CLOCK             Proof_Name = 8
+	Proof_FIREWALL          Proof_Name = 9
+	Proof_SERVICES          Proof_Name = 10
+	Proof_SSH               Proof_Name = 11
+	Proof_REPOSITORIES      Proof_Name = 12
+	Proof_DOWNLOADS         Proof_Name = 13
+	Proof_SYSCTL            Proof_Name = 14
+	Proof_MODULES           Proof_Name = 15
+	Proof_TIMEZONE          Proof_Name = 16
+	Proof_LOCALE            Proof_Name = 17
+	Proof_SWAP              Proof_Name = 18
+	Proof_FILESYSTEMS       Proof_Name = 19
+	Proof_NETWORK           Proof_Name = 20
+	Proof_RESOLVER          Proof_Name = 21
+	Proof_OSPOLICY          Proof_Name = 22
+	Proof_FIREWALL_EGRESS   Proof_Name = 23
+	Proof_VPN               Proof_Name = 24
+	Proof_PEER_DNS          Proof_Name = 25
+	Proof_PEER_FIREWALL     Proof_Name = 26
+	Proof_VPN_PEER          Proof_Name = 27
+	Proof_HADOOP_FQDN       Proof_Name = 28
+	Proof_HADOOP_ADDRESS    Proof_Name = 29
+	Proof_HADOOP_PTR        Proof_Name = 30
+	Proof_HADOOP_GETENT     Proof_Name = 31
+	Proof_HADOOP_LOOPBACK   Proof_Name = 32
+	Proof_HADOOP_CLOCK      Proof_Name = 33
+	Proof_HADOOP_JAVA       Proof_Name = 34
+	Proof_HADOOP_NAMENODE   Proof_Name = 35
+	Proof_HADOOP_LIMITS     Proof_Name = 36
+	Proof_HADOOP_DISK       Proof_Name = 37
+	Proof_HADOOP_PORTS      Proof_Name = 38
+	Proof_HADOOP_EXPOSURE   Proof_Name = 39
+	Proof_HADOOP_HUGEPAGES  Proof_Name = 40
+	Proof_HADOOP_SWAPPINESS Proof_Name = 41
+	Proof_HUGEPAGES         Proof_Name = 42
+	Proof_STARTUP           Proof_Name = 43
+)
+
+// Enum value maps for Proof_Name.
+var (
+	Proof_Name_name = map[int32]string{
+		0:  "NAME_UNSPECIFIED",
+		1:  "OS",
+		2:  "PACKAGES",
+		3:  "FILES",
+		4:  "USERS",
+		5:  "HOSTNAME",
+		6:  "DNS_FORWARD",
+		7:  "DNS_REVERSE",
+		8:  "CLOCK",
+		9:  "FIREWALL",
+		10: "SERVICES",
+		11: "SSH",
+		12: "REPOSITORIES",
+		13: "DOWNLOADS",
+		14: "SYSCTL",
+		15: "MODULES",
+		16: "TIMEZONE",
+		17: "LOCALE",
+		18: "SWAP",
+		19: "FILESYSTEMS",
+		20: "NETWORK",
+		21: "RESOLVER",
+		22: "OSPOLICY",
+		23: "FIREWALL_EGRESS",
+		24: "VPN",
+		25: "PEER_DNS",
+		26: "PEER_FIREWALL",
+		27: "VPN_PEER",
+		28: "HADOOP_FQDN",
+		29: "HADOOP_ADDRESS",
+		30: "HADOOP_PTR",
+		31: "HADOOP_GETENT",
+		32: "HADOOP_LOOPBACK",
+		33: "HADOOP_CLOCK",
+		34: "HADOOP_JAVA",
+		35: "HADOOP_NAMENODE",
+		36: "HADOOP_LIMITS",
+		37: "HADOOP_DISK",
+		38: "HADOOP_PORTS",
+		39: "HADOOP_EXPOSURE",
+		40: "HADOOP_HUGEPAGES",
+		41: "HADOOP_SWAPPINESS",
+		42: "HUGEPAGES",
+		43: "STARTUP",
+	}
+	Proof_Name_value = map[string]int32{
+		"NAME_UNSPECIFIED":  0,
+		"OS":                1,
+		"PACKAGES":          2,
+		"FILES":             3,
+		"USERS":             4,
+		"HOSTNAME":          5,
+		"DNS_FORWARD":       6,
+		"DNS_REVERSE":       7,
+		"CLOCK":             8,
+		"FIREWALL":          9,
+		"SERVICES":          10,
+		"SSH":               11,
+		"REPOSITORIES":      12,
+		"DOWNLOADS":         13,
+		"SYSCTL":            14,
+		"MODULES":           15,
+		"TIMEZONE":          16,
+		"LOCALE":            17,
+		"SWAP":              18,
+		"FILESYSTEMS":       19,
+		"NETWORK":           20,
+		"RESOLVER":          21,
+		"OSPOLICY":          22,
+		"FIREWALL_EGRESS":   23,
+		"VPN":               24,
+		"PEER_DNS":          25,
+		"PEER_FIREWALL":     26,
+		"VPN_PEER":          27,
+		"HADOOP_FQDN":       28,
+		"HADOOP_ADDRESS":    29,
+		"HADOOP_PTR":        30,
+		"HADOOP_GETENT":     31,
+		"HADOOP_LOOPBACK":   32,
+		"HADOOP_CLOCK":      33,
+		"HADOOP_JAVA":       34,
+		"HADOOP_NAMENODE":   35,
+		"HADOOP_LIMITS":     36,
+		"HADOOP_DISK":       37,
+		"HADOOP_PORTS":      38,
+		"HADOOP_EXPOSURE":   39,
+		"HADOOP_HUGEPAGES":  40,
+		"HADOOP_SWAPPINESS": 41,
+		"HUGEPAGES":         42,
+		"STARTUP":           43,
+	}
+)
+
+func (x Proof_Name) Enum() *Proof_Name {
+	p := new(Proof_Name)
+	*p = x
+	return p
+}
+
+func (x Proof_Name) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Proof_Name) Descriptor() protoreflect.EnumDescriptor {
+	return file_agent_v1_agent_proto_enumTypes[2].Descriptor()
+}
+
+func (Proof_Name) Type() protoreflect.EnumType {
+	return &file_agent_v1_agent_proto_enumTypes[2]
+}
+
+func (x Proof_Name) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Proof_Name.Descriptor instead.
+func (Proof_Name) EnumDescriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75, 0}
+}
+
 type ConfirmRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The TCP ports to probe on the machine's address. Each must send a greeting line: sshd's starts with SSH-, and that of port
@@ -7290,7 +7464,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12;\n" +
 	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"'\n" +
 	"\tReportAck\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\x89\x02\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\xc2\a\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
@@ -7301,7 +7475,56 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05found\x18\x05 \x01(\tR\x05found\x12\x16\n" +
 	"\x06remedy\x18\x06 \x01(\tR\x06remedy\x12+\n" +
 	"\afailure\x18\a \x01(\v2\x11.agent.v1.FailureR\afailure\x12\x19\n" +
-	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01B\b\n" +
+	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01\"\xb6\x05\n" +
+	"\x04Name\x12\x14\n" +
+	"\x10NAME_UNSPECIFIED\x10\x00\x12\x06\n" +
+	"\x02OS\x10\x01\x12\f\n" +
+	"\bPACKAGES\x10\x02\x12\t\n" +
+	"\x05FILES\x10\x03\x12\t\n" +
+	"\x05USERS\x10\x04\x12\f\n" +
+	"\bHOSTNAME\x10\x05\x12\x0f\n" +
+	"\vDNS_FORWARD\x10\x06\x12\x0f\n" +
+	"\vDNS_REVERSE\x10\a\x12\t\n" +
+	"\x05CLOCK\x10\b\x12\f\n" +
+	"\bFIREWALL\x10\t\x12\f\n" +
+	"\bSERVICES\x10\n" +
+	"\x12\a\n" +
+	"\x03SSH\x10\v\x12\x10\n" +
+	"\fREPOSITORIES\x10\f\x12\r\n" +
+	"\tDOWNLOADS\x10\r\x12\n" +
+	"\n" +
+	"\x06SYSCTL\x10\x0e\x12\v\n" +
+	"\aMODULES\x10\x0f\x12\f\n" +
+	"\bTIMEZONE\x10\x10\x12\n" +
+	"\n" +
+	"\x06LOCALE\x10\x11\x12\b\n" +
+	"\x04SWAP\x10\x12\x12\x0f\n" +
+	"\vFILESYSTEMS\x10\x13\x12\v\n" +
+	"\aNETWORK\x10\x14\x12\f\n" +
+	"\bRESOLVER\x10\x15\x12\f\n" +
+	"\bOSPOLICY\x10\x16\x12\x13\n" +
+	"\x0fFIREWALL_EGRESS\x10\x17\x12\a\n" +
+	"\x03VPN\x10\x18\x12\f\n" +
+	"\bPEER_DNS\x10\x19\x12\x11\n" +
+	"\rPEER_FIREWALL\x10\x1a\x12\f\n" +
+	"\bVPN_PEER\x10\x1b\x12\x0f\n" +
+	"\vHADOOP_FQDN\x10\x1c\x12\x12\n" +
+	"\x0eHADOOP_ADDRESS\x10\x1d\x12\x0e\n" +
+	"\n" +
+	"HADOOP_PTR\x10\x1e\x12\x11\n" +
+	"\rHADOOP_GETENT\x10\x1f\x12\x13\n" +
+	"\x0fHADOOP_LOOPBACK\x10 \x12\x10\n" +
+	"\fHADOOP_CLOCK\x10!\x12\x0f\n" +
+	"\vHADOOP_JAVA\x10\"\x12\x13\n" +
+	"\x0fHADOOP_NAMENODE\x10#\x12\x11\n" +
+	"\rHADOOP_LIMITS\x10$\x12\x0f\n" +
+	"\vHADOOP_DISK\x10%\x12\x10\n" +
+	"\fHADOOP_PORTS\x10&\x12\x13\n" +
+	"\x0fHADOOP_EXPOSURE\x10'\x12\x14\n" +
+	"\x10HADOOP_HUGEPAGES\x10(\x12\x15\n" +
+	"\x11HADOOP_SWAPPINESS\x10)\x12\r\n" +
+	"\tHUGEPAGES\x10*\x12\v\n" +
+	"\aSTARTUP\x10+B\b\n" +
 	"\x06_holds\"\xfb\x01\n" +
 	"\x0eResourceChange\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
@@ -7372,217 +7595,218 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 	return file_agent_v1_agent_proto_rawDescData
 }
 
-var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),              // 0: agent.v1.FailureKind
 	(ProofState)(0),               // 1: agent.v1.ProofState
-	(*ConfirmRequest)(nil),        // 2: agent.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),       // 3: agent.v1.ConfirmResponse
-	(*Reach)(nil),                 // 4: agent.v1.Reach
-	(*SecretsRequest)(nil),        // 5: agent.v1.SecretsRequest
-	(*SecretRef)(nil),             // 6: agent.v1.SecretRef
-	(*SecretsResponse)(nil),       // 7: agent.v1.SecretsResponse
-	(*InitializeRequest)(nil),     // 8: agent.v1.InitializeRequest
-	(*InitializeResponse)(nil),    // 9: agent.v1.InitializeResponse
-	(*CertifyHostRequest)(nil),    // 10: agent.v1.CertifyHostRequest
-	(*CertifyHostResponse)(nil),   // 11: agent.v1.CertifyHostResponse
-	(*FetchRequest)(nil),          // 12: agent.v1.FetchRequest
-	(*FetchResponse)(nil),         // 13: agent.v1.FetchResponse
-	(*JoinRequest)(nil),           // 14: agent.v1.JoinRequest
-	(*RenewRequest)(nil),          // 15: agent.v1.RenewRequest
-	(*JoinResponse)(nil),          // 16: agent.v1.JoinResponse
-	(*Trust)(nil),                 // 17: agent.v1.Trust
-	(*AgentMessage)(nil),          // 18: agent.v1.AgentMessage
-	(*ServerMessage)(nil),         // 19: agent.v1.ServerMessage
-	(*Ask)(nil),                   // 20: agent.v1.Ask
-	(*Answer)(nil),                // 21: agent.v1.Answer
-	(*Measure)(nil),               // 22: agent.v1.Measure
-	(*Measurement)(nil),           // 23: agent.v1.Measurement
-	(*FilesystemUsage)(nil),       // 24: agent.v1.FilesystemUsage
-	(*ReachList)(nil),             // 25: agent.v1.ReachList
-	(*Probe)(nil),                 // 26: agent.v1.Probe
-	(*Preview)(nil),               // 27: agent.v1.Preview
-	(*PreviewResult)(nil),         // 28: agent.v1.PreviewResult
-	(*ListResources)(nil),         // 29: agent.v1.ListResources
-	(*ResourceList)(nil),          // 30: agent.v1.ResourceList
-	(*Upgrade)(nil),               // 31: agent.v1.Upgrade
-	(*Reboot)(nil),                // 32: agent.v1.Reboot
-	(*Task)(nil),                  // 33: agent.v1.Task
-	(*TaskResult)(nil),            // 34: agent.v1.TaskResult
-	(*TaskFile)(nil),              // 35: agent.v1.TaskFile
-	(*Examine)(nil),               // 36: agent.v1.Examine
-	(*Examination)(nil),           // 37: agent.v1.Examination
-	(*CheckOutcome)(nil),          // 38: agent.v1.CheckOutcome
-	(*Check)(nil),                 // 39: agent.v1.Check
-	(*Hello)(nil),                 // 40: agent.v1.Hello
-	(*Welcome)(nil),               // 41: agent.v1.Welcome
-	(*Desired)(nil),               // 42: agent.v1.Desired
-	(*ComponentRef)(nil),          // 43: agent.v1.ComponentRef
-	(*Want)(nil),                  // 44: agent.v1.Want
-	(*Component)(nil),             // 45: agent.v1.Component
-	(*MachineComponent)(nil),      // 46: agent.v1.MachineComponent
-	(*VpnMember)(nil),             // 47: agent.v1.VpnMember
-	(*VpnComponent)(nil),          // 48: agent.v1.VpnComponent
-	(*VpnNode)(nil),               // 49: agent.v1.VpnNode
-	(*OperatingSystem)(nil),       // 50: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),         // 51: agent.v1.PoolComponent
-	(*Repository)(nil),            // 52: agent.v1.Repository
-	(*Package)(nil),               // 53: agent.v1.Package
-	(*Download)(nil),              // 54: agent.v1.Download
-	(*Group)(nil),                 // 55: agent.v1.Group
-	(*Ssh)(nil),                   // 56: agent.v1.Ssh
-	(*KernelModule)(nil),          // 57: agent.v1.KernelModule
-	(*Swap)(nil),                  // 58: agent.v1.Swap
-	(*Filesystem)(nil),            // 59: agent.v1.Filesystem
-	(*Networking)(nil),            // 60: agent.v1.Networking
-	(*Route)(nil),                 // 61: agent.v1.Route
-	(*OsPolicy)(nil),              // 62: agent.v1.OsPolicy
-	(*File)(nil),                  // 63: agent.v1.File
-	(*User)(nil),                  // 64: agent.v1.User
-	(*Firewall)(nil),              // 65: agent.v1.Firewall
-	(*FirewallRule)(nil),          // 66: agent.v1.FirewallRule
-	(*PortRange)(nil),             // 67: agent.v1.PortRange
-	(*Service)(nil),               // 68: agent.v1.Service
-	(*Dependency)(nil),            // 69: agent.v1.Dependency
-	(*Initializer)(nil),           // 70: agent.v1.Initializer
-	(*MemberChunk)(nil),           // 71: agent.v1.MemberChunk
-	(*Member)(nil),                // 72: agent.v1.Member
-	(*Report)(nil),                // 73: agent.v1.Report
-	(*Failure)(nil),               // 74: agent.v1.Failure
-	(*Facts)(nil),                 // 75: agent.v1.Facts
-	(*ReportAck)(nil),             // 76: agent.v1.ReportAck
-	(*Proof)(nil),                 // 77: agent.v1.Proof
-	(*ResourceChange)(nil),        // 78: agent.v1.ResourceChange
-	(*Exec)(nil),                  // 79: agent.v1.Exec
-	(*ExecCancel)(nil),            // 80: agent.v1.ExecCancel
-	(*ExecOutput)(nil),            // 81: agent.v1.ExecOutput
-	(*Verify)(nil),                // 82: agent.v1.Verify
-	(*VerifyDone)(nil),            // 83: agent.v1.VerifyDone
-	nil,                           // 84: agent.v1.Task.EnvironmentEntry
-	nil,                           // 85: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                           // 86: agent.v1.MachineComponent.ProgramsEntry
-	nil,                           // 87: agent.v1.PoolComponent.VariablesEntry
-	nil,                           // 88: agent.v1.PoolComponent.SysctlEntry
-	nil,                           // 89: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil), // 90: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 91: google.protobuf.Duration
+	(Proof_Name)(0),               // 2: agent.v1.Proof.Name
+	(*ConfirmRequest)(nil),        // 3: agent.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),       // 4: agent.v1.ConfirmResponse
+	(*Reach)(nil),                 // 5: agent.v1.Reach
+	(*SecretsRequest)(nil),        // 6: agent.v1.SecretsRequest
+	(*SecretRef)(nil),             // 7: agent.v1.SecretRef
+	(*SecretsResponse)(nil),       // 8: agent.v1.SecretsResponse
+	(*InitializeRequest)(nil),     // 9: agent.v1.InitializeRequest
+	(*InitializeResponse)(nil),    // 10: agent.v1.InitializeResponse
+	(*CertifyHostRequest)(nil),    // 11: agent.v1.CertifyHostRequest
+	(*CertifyHostResponse)(nil),   // 12: agent.v1.CertifyHostResponse
+	(*FetchRequest)(nil),          // 13: agent.v1.FetchRequest
+	(*FetchResponse)(nil),         // 14: agent.v1.FetchResponse
+	(*JoinRequest)(nil),           // 15: agent.v1.JoinRequest
+	(*RenewRequest)(nil),          // 16: agent.v1.RenewRequest
+	(*JoinResponse)(nil),          // 17: agent.v1.JoinResponse
+	(*Trust)(nil),                 // 18: agent.v1.Trust
+	(*AgentMessage)(nil),          // 19: agent.v1.AgentMessage
+	(*ServerMessage)(nil),         // 20: agent.v1.ServerMessage
+	(*Ask)(nil),                   // 21: agent.v1.Ask
+	(*Answer)(nil),                // 22: agent.v1.Answer
+	(*Measure)(nil),               // 23: agent.v1.Measure
+	(*Measurement)(nil),           // 24: agent.v1.Measurement
+	(*FilesystemUsage)(nil),       // 25: agent.v1.FilesystemUsage
+	(*ReachList)(nil),             // 26: agent.v1.ReachList
+	(*Probe)(nil),                 // 27: agent.v1.Probe
+	(*Preview)(nil),               // 28: agent.v1.Preview
+	(*PreviewResult)(nil),         // 29: agent.v1.PreviewResult
+	(*ListResources)(nil),         // 30: agent.v1.ListResources
+	(*ResourceList)(nil),          // 31: agent.v1.ResourceList
+	(*Upgrade)(nil),               // 32: agent.v1.Upgrade
+	(*Reboot)(nil),                // 33: agent.v1.Reboot
+	(*Task)(nil),                  // 34: agent.v1.Task
+	(*TaskResult)(nil),            // 35: agent.v1.TaskResult
+	(*TaskFile)(nil),              // 36: agent.v1.TaskFile
+	(*Examine)(nil),               // 37: agent.v1.Examine
+	(*Examination)(nil),           // 38: agent.v1.Examination
+	(*CheckOutcome)(nil),          // 39: agent.v1.CheckOutcome
+	(*Check)(nil),                 // 40: agent.v1.Check
+	(*Hello)(nil),                 // 41: agent.v1.Hello
+	(*Welcome)(nil),               // 42: agent.v1.Welcome
+	(*Desired)(nil),               // 43: agent.v1.Desired
+	(*ComponentRef)(nil),          // 44: agent.v1.ComponentRef
+	(*Want)(nil),                  // 45: agent.v1.Want
+	(*Component)(nil),             // 46: agent.v1.Component
+	(*MachineComponent)(nil),      // 47: agent.v1.MachineComponent
+	(*VpnMember)(nil),             // 48: agent.v1.VpnMember
+	(*VpnComponent)(nil),          // 49: agent.v1.VpnComponent
+	(*VpnNode)(nil),               // 50: agent.v1.VpnNode
+	(*OperatingSystem)(nil),       // 51: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),         // 52: agent.v1.PoolComponent
+	(*Repository)(nil),            // 53: agent.v1.Repository
+	(*Package)(nil),               // 54: agent.v1.Package
+	(*Download)(nil),              // 55: agent.v1.Download
+	(*Group)(nil),                 // 56: agent.v1.Group
+	(*Ssh)(nil),                   // 57: agent.v1.Ssh
+	(*KernelModule)(nil),          // 58: agent.v1.KernelModule
+	(*Swap)(nil),                  // 59: agent.v1.Swap
+	(*Filesystem)(nil),            // 60: agent.v1.Filesystem
+	(*Networking)(nil),            // 61: agent.v1.Networking
+	(*Route)(nil),                 // 62: agent.v1.Route
+	(*OsPolicy)(nil),              // 63: agent.v1.OsPolicy
+	(*File)(nil),                  // 64: agent.v1.File
+	(*User)(nil),                  // 65: agent.v1.User
+	(*Firewall)(nil),              // 66: agent.v1.Firewall
+	(*FirewallRule)(nil),          // 67: agent.v1.FirewallRule
+	(*PortRange)(nil),             // 68: agent.v1.PortRange
+	(*Service)(nil),               // 69: agent.v1.Service
+	(*Dependency)(nil),            // 70: agent.v1.Dependency
+	(*Initializer)(nil),           // 71: agent.v1.Initializer
+	(*MemberChunk)(nil),           // 72: agent.v1.MemberChunk
+	(*Member)(nil),                // 73: agent.v1.Member
+	(*Report)(nil),                // 74: agent.v1.Report
+	(*Failure)(nil),               // 75: agent.v1.Failure
+	(*Facts)(nil),                 // 76: agent.v1.Facts
+	(*ReportAck)(nil),             // 77: agent.v1.ReportAck
+	(*Proof)(nil),                 // 78: agent.v1.Proof
+	(*ResourceChange)(nil),        // 79: agent.v1.ResourceChange
+	(*Exec)(nil),                  // 80: agent.v1.Exec
+	(*ExecCancel)(nil),            // 81: agent.v1.ExecCancel
+	(*ExecOutput)(nil),            // 82: agent.v1.ExecOutput
+	(*Verify)(nil),                // 83: agent.v1.Verify
+	(*VerifyDone)(nil),            // 84: agent.v1.VerifyDone
+	nil,                           // 85: agent.v1.Task.EnvironmentEntry
+	nil,                           // 86: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                           // 87: agent.v1.MachineComponent.ProgramsEntry
+	nil,                           // 88: agent.v1.PoolComponent.VariablesEntry
+	nil,                           // 89: agent.v1.PoolComponent.SysctlEntry
+	nil,                           // 90: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil), // 91: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 92: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
-	4,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
-	6,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	90,  // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	90,  // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
-	17,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	40,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	44,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	73,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	81,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	83,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
-	21,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	41,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	42,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	45,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	79,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	80,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	82,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	76,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
-	17,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
-	20,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	26,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	27,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	29,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	31,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	32,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	36,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	33,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	22,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	25,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	28,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	30,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	37,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	34,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	23,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	90,  // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	24,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	4,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	42,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	45,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
-	78,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	78,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	84,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	91,  // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	91,  // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	35,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	90,  // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	90,  // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	39,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	38,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	91,  // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	90,  // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	90,  // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	17,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	43,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	50,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	85,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	47,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	86,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	49,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	52,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	53,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	63,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	64,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	91,  // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	65,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	68,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	87,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	54,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	55,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	56,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	88,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	57,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	58,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	59,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	60,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	62,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	6,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	39,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	89,  // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	61,  // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	66,  // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	66,  // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	67,  // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	69,  // 83: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	70,  // 84: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	91,  // 85: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	72,  // 86: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	77,  // 87: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	78,  // 88: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	75,  // 89: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	74,  // 90: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
+	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
+	91,  // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	91,  // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	18,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
+	41,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	45,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	74,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	82,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	84,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	22,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
+	42,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	43,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	46,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	80,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	81,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	83,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	77,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	18,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
+	21,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
+	27,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	28,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	30,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	32,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	33,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	37,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	34,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
+	23,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	26,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	29,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	31,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	38,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	35,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	24,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	91,  // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	25,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	5,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	43,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	46,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
+	79,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	79,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	85,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	92,  // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	92,  // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	36,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	91,  // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	91,  // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	40,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	39,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	92,  // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	91,  // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	91,  // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	18,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	44,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	51,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	86,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	48,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	87,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	50,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	53,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	54,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	64,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	65,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	92,  // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	66,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	69,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	88,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	55,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	56,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	57,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	89,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	58,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	59,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	60,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	61,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	63,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	40,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	90,  // 78: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	62,  // 79: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	67,  // 80: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	67,  // 81: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	68,  // 82: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	70,  // 83: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	71,  // 84: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	92,  // 85: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	73,  // 86: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	78,  // 87: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	79,  // 88: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	76,  // 89: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	75,  // 90: agent.v1.Report.failure:type_name -> agent.v1.Failure
 	0,   // 91: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	24,  // 92: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	25,  // 92: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
 	1,   // 93: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	74,  // 94: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	90,  // 95: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	74,  // 96: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	91,  // 97: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	14,  // 98: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	15,  // 99: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	18,  // 100: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	2,   // 101: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	5,   // 102: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	8,   // 103: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	10,  // 104: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	12,  // 105: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	16,  // 106: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	16,  // 107: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	19,  // 108: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	3,   // 109: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	7,   // 110: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	9,   // 111: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	11,  // 112: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	13,  // 113: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	75,  // 94: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	91,  // 95: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	75,  // 96: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	92,  // 97: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	15,  // 98: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	16,  // 99: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	19,  // 100: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 101: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 102: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 103: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 104: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 105: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	17,  // 106: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	17,  // 107: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	20,  // 108: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 109: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 110: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 111: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 112: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 113: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
 	106, // [106:114] is the sub-list for method output_type
 	98,  // [98:106] is the sub-list for method input_type
 	98,  // [98:98] is the sub-list for extension type_name
@@ -7655,7 +7879,7 @@ func file_agent_v1_agent_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   1,

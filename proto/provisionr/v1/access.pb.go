@@ -80,6 +80,79 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{0}
 }
 
+// MethodScope says how a method relates to pools, and so whether a role on single pools is enough to call it.
+type MethodScope int32
+
+const (
+	// The method needs its role on the whole cluster. This is the default, so that a new method fails closed.
+	MethodScope_METHOD_SCOPE_UNSPECIFIED MethodScope = 0
+	// It reveals nothing about any pool.
+	MethodScope_METHOD_SCOPE_NO_POOL MethodScope = 1
+	// It reads many pools. The rows of those that the caller may not see are removed.
+	MethodScope_METHOD_SCOPE_FILTERED MethodScope = 2
+	// It acts on the pool in the request's field pool.
+	MethodScope_METHOD_SCOPE_POOL_FIELD MethodScope = 3
+	// It acts on the pool in the request's field name.
+	MethodScope_METHOD_SCOPE_POOL_NAME MethodScope = 4
+	// It acts on the machine in the request's field name.
+	MethodScope_METHOD_SCOPE_MACHINE_NAME MethodScope = 5
+	// It acts on the request's selector: a machine, or pool/NAME.
+	MethodScope_METHOD_SCOPE_SELECTOR MethodScope = 6
+	// It acts on the request's objects, which must all be pools.
+	MethodScope_METHOD_SCOPE_MANIFEST MethodScope = 7
+)
+
+// Enum value maps for MethodScope.
+var (
+	MethodScope_name = map[int32]string{
+		0: "METHOD_SCOPE_UNSPECIFIED",
+		1: "METHOD_SCOPE_NO_POOL",
+		2: "METHOD_SCOPE_FILTERED",
+		3: "METHOD_SCOPE_POOL_FIELD",
+		4: "METHOD_SCOPE_POOL_NAME",
+		5: "METHOD_SCOPE_MACHINE_NAME",
+		6: "METHOD_SCOPE_SELECTOR",
+		7: "METHOD_SCOPE_MANIFEST",
+	}
+	MethodScope_value = map[string]int32{
+		"METHOD_SCOPE_UNSPECIFIED":  0,
+		"METHOD_SCOPE_NO_POOL":      1,
+		"METHOD_SCOPE_FILTERED":     2,
+		"METHOD_SCOPE_POOL_FIELD":   3,
+		"METHOD_SCOPE_POOL_NAME":    4,
+		"METHOD_SCOPE_MACHINE_NAME": 5,
+		"METHOD_SCOPE_SELECTOR":     6,
+		"METHOD_SCOPE_MANIFEST":     7,
+	}
+)
+
+func (x MethodScope) Enum() *MethodScope {
+	p := new(MethodScope)
+	*p = x
+	return p
+}
+
+func (x MethodScope) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodScope) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_access_proto_enumTypes[1].Descriptor()
+}
+
+func (MethodScope) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_access_proto_enumTypes[1]
+}
+
+func (x MethodScope) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodScope.Descriptor instead.
+func (MethodScope) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{1}
+}
+
 // User is a person or a program that calls the API.
 type User struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -715,6 +788,14 @@ var file_provisionr_v1_access_proto_extTypes = []protoimpl.ExtensionInfo{
 		Tag:           "varint,50901,opt,name=required_role,enum=provisionr.v1.Role",
 		Filename:      "provisionr/v1/access.proto",
 	},
+	{
+		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
+		ExtensionType: (*MethodScope)(nil),
+		Field:         50972,
+		Name:          "provisionr.v1.scope",
+		Tag:           "varint,50972,opt,name=scope,enum=provisionr.v1.MethodScope",
+		Filename:      "provisionr/v1/access.proto",
+	},
 }
 
 // Extension fields to descriptorpb.MethodOptions.
@@ -723,6 +804,10 @@ var (
 	//
 	// optional provisionr.v1.Role required_role = 50901;
 	E_RequiredRole = &file_provisionr_v1_access_proto_extTypes[0]
+	// Where the caller needs that role.
+	//
+	// optional provisionr.v1.MethodScope scope = 50972;
+	E_Scope = &file_provisionr_v1_access_proto_extTypes[1]
 )
 
 var File_provisionr_v1_access_proto protoreflect.FileDescriptor
@@ -787,8 +872,18 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\vROLE_VIEWER\x10\x01\x12\x11\n" +
 	"\rROLE_OPERATOR\x10\x02\x12\x0e\n" +
 	"\n" +
-	"ROLE_ADMIN\x10\x03:Z\n" +
-	"\rrequired_role\x12\x1e.google.protobuf.MethodOptions\x18Ս\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\frequiredRoleBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"ROLE_ADMIN\x10\x03*\xee\x01\n" +
+	"\vMethodScope\x12\x1c\n" +
+	"\x18METHOD_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14METHOD_SCOPE_NO_POOL\x10\x01\x12\x19\n" +
+	"\x15METHOD_SCOPE_FILTERED\x10\x02\x12\x1b\n" +
+	"\x17METHOD_SCOPE_POOL_FIELD\x10\x03\x12\x1a\n" +
+	"\x16METHOD_SCOPE_POOL_NAME\x10\x04\x12\x1d\n" +
+	"\x19METHOD_SCOPE_MACHINE_NAME\x10\x05\x12\x19\n" +
+	"\x15METHOD_SCOPE_SELECTOR\x10\x06\x12\x19\n" +
+	"\x15METHOD_SCOPE_MANIFEST\x10\a:Z\n" +
+	"\rrequired_role\x12\x1e.google.protobuf.MethodOptions\x18Ս\x03 \x01(\x0e2\x13.provisionr.v1.RoleR\frequiredRole:R\n" +
+	"\x05scope\x12\x1e.google.protobuf.MethodOptions\x18\x9c\x8e\x03 \x01(\x0e2\x1a.provisionr.v1.MethodScopeR\x05scopeBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_access_proto_rawDescOnce sync.Once
@@ -802,42 +897,45 @@ func file_provisionr_v1_access_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_access_proto_rawDescData
 }
 
-var file_provisionr_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_provisionr_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_provisionr_v1_access_proto_goTypes = []any{
 	(Role)(0),                          // 0: provisionr.v1.Role
-	(*User)(nil),                       // 1: provisionr.v1.User
-	(*UserSpec)(nil),                   // 2: provisionr.v1.UserSpec
-	(*Grant)(nil),                      // 3: provisionr.v1.Grant
-	(*OidcMatch)(nil),                  // 4: provisionr.v1.OidcMatch
-	(*Token)(nil),                      // 5: provisionr.v1.Token
-	(*SessionOrigin)(nil),              // 6: provisionr.v1.SessionOrigin
-	(*Caller)(nil),                     // 7: provisionr.v1.Caller
-	(*AuditRecord)(nil),                // 8: provisionr.v1.AuditRecord
-	(*Metadata)(nil),                   // 9: provisionr.v1.Metadata
-	(*timestamppb.Timestamp)(nil),      // 10: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil), // 11: google.protobuf.MethodOptions
+	(MethodScope)(0),                   // 1: provisionr.v1.MethodScope
+	(*User)(nil),                       // 2: provisionr.v1.User
+	(*UserSpec)(nil),                   // 3: provisionr.v1.UserSpec
+	(*Grant)(nil),                      // 4: provisionr.v1.Grant
+	(*OidcMatch)(nil),                  // 5: provisionr.v1.OidcMatch
+	(*Token)(nil),                      // 6: provisionr.v1.Token
+	(*SessionOrigin)(nil),              // 7: provisionr.v1.SessionOrigin
+	(*Caller)(nil),                     // 8: provisionr.v1.Caller
+	(*AuditRecord)(nil),                // 9: provisionr.v1.AuditRecord
+	(*Metadata)(nil),                   // 10: provisionr.v1.Metadata
+	(*timestamppb.Timestamp)(nil),      // 11: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil), // 12: google.protobuf.MethodOptions
 }
 var file_provisionr_v1_access_proto_depIdxs = []int32{
-	9,  // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
-	2,  // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
+	10, // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
+	3,  // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
 	0,  // 2: provisionr.v1.UserSpec.role:type_name -> provisionr.v1.Role
-	3,  // 3: provisionr.v1.UserSpec.grants:type_name -> provisionr.v1.Grant
-	4,  // 4: provisionr.v1.UserSpec.oidc:type_name -> provisionr.v1.OidcMatch
+	4,  // 3: provisionr.v1.UserSpec.grants:type_name -> provisionr.v1.Grant
+	5,  // 4: provisionr.v1.UserSpec.oidc:type_name -> provisionr.v1.OidcMatch
 	0,  // 5: provisionr.v1.Grant.role:type_name -> provisionr.v1.Role
-	9,  // 6: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
+	10, // 6: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
 	0,  // 7: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
-	10, // 8: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
-	6,  // 9: provisionr.v1.Token.session:type_name -> provisionr.v1.SessionOrigin
+	11, // 8: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
+	7,  // 9: provisionr.v1.Token.session:type_name -> provisionr.v1.SessionOrigin
 	0,  // 10: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
-	10, // 11: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
-	7,  // 12: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
-	11, // 13: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
-	0,  // 14: provisionr.v1.required_role:type_name -> provisionr.v1.Role
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	14, // [14:15] is the sub-list for extension type_name
-	13, // [13:14] is the sub-list for extension extendee
+	11, // 11: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	8,  // 12: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
+	12, // 13: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
+	12, // 14: provisionr.v1.scope:extendee -> google.protobuf.MethodOptions
+	0,  // 15: provisionr.v1.required_role:type_name -> provisionr.v1.Role
+	1,  // 16: provisionr.v1.scope:type_name -> provisionr.v1.MethodScope
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	15, // [15:17] is the sub-list for extension type_name
+	13, // [13:15] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
 }
 
@@ -852,9 +950,9 @@ func file_provisionr_v1_access_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_access_proto_rawDesc), len(file_provisionr_v1_access_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   8,
-			NumExtensions: 1,
+			NumExtensions: 2,
 			NumServices:   0,
 		},
 		GoTypes:           file_provisionr_v1_access_proto_goTypes,

@@ -85,6 +85,108 @@ func (Consistency) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{0}
 }
 
+// AssumptionOptions says what follows from setting a field of a pool's spec.
+type AssumptionOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The proof without which a machine is not ready, so that an older agent that ignores the field does not count. It is a value of
+	// agent.v1.Proof.Name, spelled as users see it. Proofs that are always reported together are represented by their first.
+	Proof string `protobuf:"bytes,1,opt,name=proof,proto3" json:"proof,omitempty"`
+	// A field of the same message that switches this one off.
+	Unless string `protobuf:"bytes,2,opt,name=unless,proto3" json:"unless,omitempty"`
+	// Agents receive the field as it is, in the field of the same name of agent.v1.PoolComponent.
+	Copied bool `protobuf:"varint,3,opt,name=copied,proto3" json:"copied,omitempty"`
+	// The paths that the agent writes for the field, which the pool's files must leave alone.
+	Owns []string `protobuf:"bytes,4,rep,name=owns,proto3" json:"owns,omitempty"`
+	// Set if the field needs a kernel of the machine's own. It completes "machines share ... with their host".
+	Shared string `protobuf:"bytes,5,opt,name=shared,proto3" json:"shared,omitempty"`
+	// The pool's skipInContainers ignores the field.
+	Skippable bool `protobuf:"varint,6,opt,name=skippable,proto3" json:"skippable,omitempty"`
+	// What a plan says when the field, or an item of its list, is removed. {} stands for the value, and {FIELD} for a field of it.
+	// Items are the same if they give the same text.
+	Removed       string `protobuf:"bytes,7,opt,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AssumptionOptions) Reset() {
+	*x = AssumptionOptions{}
+	mi := &file_provisionr_v1_meta_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AssumptionOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AssumptionOptions) ProtoMessage() {}
+
+func (x *AssumptionOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_meta_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AssumptionOptions.ProtoReflect.Descriptor instead.
+func (*AssumptionOptions) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AssumptionOptions) GetProof() string {
+	if x != nil {
+		return x.Proof
+	}
+	return ""
+}
+
+func (x *AssumptionOptions) GetUnless() string {
+	if x != nil {
+		return x.Unless
+	}
+	return ""
+}
+
+func (x *AssumptionOptions) GetCopied() bool {
+	if x != nil {
+		return x.Copied
+	}
+	return false
+}
+
+func (x *AssumptionOptions) GetOwns() []string {
+	if x != nil {
+		return x.Owns
+	}
+	return nil
+}
+
+func (x *AssumptionOptions) GetShared() string {
+	if x != nil {
+		return x.Shared
+	}
+	return ""
+}
+
+func (x *AssumptionOptions) GetSkippable() bool {
+	if x != nil {
+		return x.Skippable
+	}
+	return false
+}
+
+func (x *AssumptionOptions) GetRemoved() string {
+	if x != nil {
+		return x.Removed
+	}
+	return ""
+}
+
 // Metadata identifies an object. You set the name, labels and annotations; the server sets the rest.
 type Metadata struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -111,7 +213,7 @@ type Metadata struct {
 
 func (x *Metadata) Reset() {
 	*x = Metadata{}
-	mi := &file_provisionr_v1_meta_proto_msgTypes[0]
+	mi := &file_provisionr_v1_meta_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -123,7 +225,7 @@ func (x *Metadata) String() string {
 func (*Metadata) ProtoMessage() {}
 
 func (x *Metadata) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_meta_proto_msgTypes[0]
+	mi := &file_provisionr_v1_meta_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -136,7 +238,7 @@ func (x *Metadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Metadata.ProtoReflect.Descriptor instead.
 func (*Metadata) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{0}
+	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Metadata) GetName() string {
@@ -210,7 +312,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_provisionr_v1_meta_proto_msgTypes[1]
+	mi := &file_provisionr_v1_meta_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +324,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_meta_proto_msgTypes[1]
+	mi := &file_provisionr_v1_meta_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +337,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Version) GetIncarnation() uint64 {
@@ -268,6 +370,22 @@ var file_provisionr_v1_meta_proto_extTypes = []protoimpl.ExtensionInfo{
 		Tag:           "varint,50902,opt,name=since_level",
 		Filename:      "provisionr/v1/meta.proto",
 	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*bool)(nil),
+		Field:         50970,
+		Name:          "provisionr.v1.grantable",
+		Tag:           "varint,50970,opt,name=grantable",
+		Filename:      "provisionr/v1/meta.proto",
+	},
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*AssumptionOptions)(nil),
+		Field:         50971,
+		Name:          "provisionr.v1.assumption",
+		Tag:           "bytes,50971,opt,name=assumption",
+		Filename:      "provisionr/v1/meta.proto",
+	},
 }
 
 // Extension fields to descriptorpb.FieldOptions.
@@ -277,13 +395,30 @@ var (
 	//
 	// optional uint32 since_level = 50902;
 	E_SinceLevel = &file_provisionr_v1_meta_proto_extTypes[0]
+	// On a field of PoolSpec: a grant on the pool may change it. Leave it out if the field reaches beyond the pool, as by joining a
+	// network, passing other pools' firewalls, claiming DNS names or attaching a cloud identity.
+	//
+	// optional bool grantable = 50970;
+	E_Grantable = &file_provisionr_v1_meta_proto_extTypes[1]
+	// On a field of PoolSpec, or of a message within it.
+	//
+	// optional provisionr.v1.AssumptionOptions assumption = 50971;
+	E_Assumption = &file_provisionr_v1_meta_proto_extTypes[2]
 )
 
 var File_provisionr_v1_meta_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/meta.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8a\x05\n" +
+	"\x18provisionr/v1/meta.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbd\x01\n" +
+	"\x11AssumptionOptions\x12\x14\n" +
+	"\x05proof\x18\x01 \x01(\tR\x05proof\x12\x16\n" +
+	"\x06unless\x18\x02 \x01(\tR\x06unless\x12\x16\n" +
+	"\x06copied\x18\x03 \x01(\bR\x06copied\x12\x12\n" +
+	"\x04owns\x18\x04 \x03(\tR\x04owns\x12\x16\n" +
+	"\x06shared\x18\x05 \x01(\tR\x06shared\x12\x1c\n" +
+	"\tskippable\x18\x06 \x01(\bR\tskippable\x12\x18\n" +
+	"\aremoved\x18\a \x01(\tR\aremoved\"\x8a\x05\n" +
 	"\bMetadata\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x12\x94\x01\n" +
 	"\x06labels\x18\x02 \x03(\v2#.provisionr.v1.Metadata.LabelsEntryBW\xbaHT\x9a\x01Q\x10@\"4r220^[A-Za-z0-9]([-A-Za-z0-9_./]{0,61}[A-Za-z0-9])?$*\x17r\x15\x18?2\x11^[-A-Za-z0-9_.]*$R\x06labels\x12[\n" +
@@ -312,7 +447,11 @@ const file_provisionr_v1_meta_proto_rawDesc = "" +
 	"\x12CONSISTENCY_LEADER\x10\x02\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x03:@\n" +
 	"\vsince_level\x12\x1d.google.protobuf.FieldOptions\x18֍\x03 \x01(\rR\n" +
-	"sinceLevelBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"sinceLevel:=\n" +
+	"\tgrantable\x12\x1d.google.protobuf.FieldOptions\x18\x9a\x8e\x03 \x01(\bR\tgrantable:a\n" +
+	"\n" +
+	"assumption\x12\x1d.google.protobuf.FieldOptions\x18\x9b\x8e\x03 \x01(\v2 .provisionr.v1.AssumptionOptionsR\n" +
+	"assumptionBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_meta_proto_rawDescOnce sync.Once
@@ -327,27 +466,31 @@ func file_provisionr_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_provisionr_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_provisionr_v1_meta_proto_goTypes = []any{
 	(Consistency)(0),                  // 0: provisionr.v1.Consistency
-	(*Metadata)(nil),                  // 1: provisionr.v1.Metadata
-	(*Version)(nil),                   // 2: provisionr.v1.Version
-	nil,                               // 3: provisionr.v1.Metadata.LabelsEntry
-	nil,                               // 4: provisionr.v1.Metadata.AnnotationsEntry
-	(*timestamppb.Timestamp)(nil),     // 5: google.protobuf.Timestamp
-	(*descriptorpb.FieldOptions)(nil), // 6: google.protobuf.FieldOptions
+	(*AssumptionOptions)(nil),         // 1: provisionr.v1.AssumptionOptions
+	(*Metadata)(nil),                  // 2: provisionr.v1.Metadata
+	(*Version)(nil),                   // 3: provisionr.v1.Version
+	nil,                               // 4: provisionr.v1.Metadata.LabelsEntry
+	nil,                               // 5: provisionr.v1.Metadata.AnnotationsEntry
+	(*timestamppb.Timestamp)(nil),     // 6: google.protobuf.Timestamp
+	(*descriptorpb.FieldOptions)(nil), // 7: google.protobuf.FieldOptions
 }
 var file_provisionr_v1_meta_proto_depIdxs = []int32{
-	3, // 0: provisionr.v1.Metadata.labels:type_name -> provisionr.v1.Metadata.LabelsEntry
-	4, // 1: provisionr.v1.Metadata.annotations:type_name -> provisionr.v1.Metadata.AnnotationsEntry
-	2, // 2: provisionr.v1.Metadata.version:type_name -> provisionr.v1.Version
-	5, // 3: provisionr.v1.Metadata.created:type_name -> google.protobuf.Timestamp
-	5, // 4: provisionr.v1.Metadata.deleted:type_name -> google.protobuf.Timestamp
-	6, // 5: provisionr.v1.since_level:extendee -> google.protobuf.FieldOptions
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	5, // [5:6] is the sub-list for extension extendee
+	4, // 0: provisionr.v1.Metadata.labels:type_name -> provisionr.v1.Metadata.LabelsEntry
+	5, // 1: provisionr.v1.Metadata.annotations:type_name -> provisionr.v1.Metadata.AnnotationsEntry
+	3, // 2: provisionr.v1.Metadata.version:type_name -> provisionr.v1.Version
+	6, // 3: provisionr.v1.Metadata.created:type_name -> google.protobuf.Timestamp
+	6, // 4: provisionr.v1.Metadata.deleted:type_name -> google.protobuf.Timestamp
+	7, // 5: provisionr.v1.since_level:extendee -> google.protobuf.FieldOptions
+	7, // 6: provisionr.v1.grantable:extendee -> google.protobuf.FieldOptions
+	7, // 7: provisionr.v1.assumption:extendee -> google.protobuf.FieldOptions
+	1, // 8: provisionr.v1.assumption:type_name -> provisionr.v1.AssumptionOptions
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	8, // [8:9] is the sub-list for extension type_name
+	5, // [5:8] is the sub-list for extension extendee
 	0, // [0:5] is the sub-list for field type_name
 }
 
@@ -362,8 +505,8 @@ func file_provisionr_v1_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_meta_proto_rawDesc), len(file_provisionr_v1_meta_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
-			NumExtensions: 1,
+			NumMessages:   5,
+			NumExtensions: 3,
 			NumServices:   0,
 		},
 		GoTypes:           file_provisionr_v1_meta_proto_goTypes,

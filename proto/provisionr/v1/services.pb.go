@@ -10921,51 +10921,51 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x14OUTCOME_STATE_PROVEN\x10\x02\x12\x18\n" +
 	"\x14OUTCOME_STATE_HALTED\x10\x03\x12\x1d\n" +
 	"\x19OUTCOME_STATE_ROLLED_BACK\x10\x04\x12\x1c\n" +
-	"\x18OUTCOME_STATE_SUPERSEDED\x10\x052\xc4\x02\n" +
-	"\x0fManifestService\x12X\n" +
-	"\x04Plan\x12\x1a.provisionr.v1.PlanRequest\x1a\x1b.provisionr.v1.PlanResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r:\x01*\"\b/v1/plan\x12\\\n" +
-	"\x05Apply\x12\x1b.provisionr.v1.ApplyRequest\x1a\x1c.provisionr.v1.ApplyResponse\"\x18\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x0e:\x01*\"\t/v1/apply\x12y\n" +
-	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\" \xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\x8b\a\n" +
-	"\vPoolService\x12e\n" +
-	"\tListPools\x12\x1f.provisionr.v1.ListPoolsRequest\x1a .provisionr.v1.ListPoolsResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/pools\x12[\n" +
-	"\aGetPool\x12\x1d.provisionr.v1.GetPoolRequest\x1a\x13.provisionr.v1.Pool\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/pools/{name}\x12j\n" +
+	"\x18OUTCOME_STATE_SUPERSEDED\x10\x052\xd0\x02\n" +
+	"\x0fManifestService\x12\\\n" +
+	"\x04Plan\x12\x1a.provisionr.v1.PlanRequest\x1a\x1b.provisionr.v1.PlanResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\r:\x01*\"\b/v1/plan\x12`\n" +
+	"\x05Apply\x12\x1b.provisionr.v1.ApplyRequest\x1a\x1c.provisionr.v1.ApplyResponse\"\x1c\xa8\xed\x18\x02\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\x0e:\x01*\"\t/v1/apply\x12}\n" +
+	"\fPlanMachines\x12\".provisionr.v1.PlanMachinesRequest\x1a#.provisionr.v1.PlanMachinesResponse\"$\xa8\xed\x18\x01\xe0\xf1\x18\a\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/plan:machines2\xa8\a\n" +
+	"\vPoolService\x12i\n" +
+	"\tListPools\x12\x1f.provisionr.v1.ListPoolsRequest\x1a .provisionr.v1.ListPoolsResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/pools\x12_\n" +
+	"\aGetPool\x12\x1d.provisionr.v1.GetPoolRequest\x1a\x13.provisionr.v1.Pool\" \xa8\xed\x18\x01\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/pools/{name}\x12n\n" +
 	"\n" +
-	"DeletePool\x12 .provisionr.v1.DeletePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1c\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x12*\x10/v1/pools/{name}\x12q\n" +
-	"\tScalePool\x12\x1f.provisionr.v1.ScalePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\"%\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/pools/{name}:scale\x12v\n" +
+	"DeletePool\x12 .provisionr.v1.DeletePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\" \xa8\xed\x18\x02\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x12*\x10/v1/pools/{name}\x12u\n" +
+	"\tScalePool\x12\x1f.provisionr.v1.ScalePoolRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x02\xe0\xf1\x18\x04\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/pools/{name}:scale\x12z\n" +
 	"\n" +
-	"ListProofs\x12 .provisionr.v1.ListProofsRequest\x1a!.provisionr.v1.ListProofsResponse\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/proofs\x12y\n" +
+	"ListProofs\x12 .provisionr.v1.ListProofsRequest\x1a!.provisionr.v1.ListProofsResponse\"'\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/proofs\x12}\n" +
 	"\n" +
-	"VerifyPool\x12 .provisionr.v1.VerifyPoolRequest\x1a!.provisionr.v1.ListProofsResponse\"&\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/pools/{pool}:verify\x12\x7f\n" +
-	"\rMeasureClocks\x12#.provisionr.v1.MeasureClocksRequest\x1a$.provisionr.v1.MeasureClocksResponse\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/clocks\x12e\n" +
-	"\tListReach\x12\x1f.provisionr.v1.ListReachRequest\x1a .provisionr.v1.ListReachResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/reach2\xc3\t\n" +
-	"\x0eRolloutService\x12q\n" +
-	"\fListRollouts\x12\".provisionr.v1.ListRolloutsRequest\x1a#.provisionr.v1.ListRolloutsResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/rollouts\x12m\n" +
+	"VerifyPool\x12 .provisionr.v1.VerifyPoolRequest\x1a!.provisionr.v1.ListProofsResponse\"*\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/pools/{pool}:verify\x12\x83\x01\n" +
+	"\rMeasureClocks\x12#.provisionr.v1.MeasureClocksRequest\x1a$.provisionr.v1.MeasureClocksResponse\"'\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/pools/{pool}/clocks\x12e\n" +
+	"\tListReach\x12\x1f.provisionr.v1.ListReachRequest\x1a .provisionr.v1.ListReachResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/reach2\xe4\t\n" +
+	"\x0eRolloutService\x12u\n" +
+	"\fListRollouts\x12\".provisionr.v1.ListRolloutsRequest\x1a#.provisionr.v1.ListRolloutsResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/rollouts\x12q\n" +
 	"\n" +
-	"GetRollout\x12 .provisionr.v1.GetRolloutRequest\x1a\x1c.provisionr.v1.RolloutStatus\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/rollouts/{pool}\x12\x9a\x01\n" +
-	"\fPauseRollout\x12\".provisionr.v1.PauseRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"A\xa8\xed\x18\x02\x82\xd3\xe4\x93\x027:\x01*Z\x17:\x01*\"\x12/v1/rollouts:pause\"\x19/v1/rollouts/{pool}:pause\x12\x9e\x01\n" +
-	"\rResumeRollout\x12#.provisionr.v1.ResumeRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"C\xa8\xed\x18\x02\x82\xd3\xe4\x93\x029:\x01*Z\x18:\x01*\"\x13/v1/rollouts:resume\"\x1a/v1/rollouts/{pool}:resume\x12\x81\x01\n" +
-	"\fAbortRollout\x12\".provisionr.v1.AbortRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"(\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/rollouts/{pool}:abort\x12}\n" +
-	"\vUndoRollout\x12!.provisionr.v1.UndoRolloutRequest\x1a\".provisionr.v1.UndoRolloutResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/rollouts/{pool}:undo\x12\x82\x01\n" +
+	"GetRollout\x12 .provisionr.v1.GetRolloutRequest\x1a\x1c.provisionr.v1.RolloutStatus\"#\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/rollouts/{pool}\x12\x9e\x01\n" +
+	"\fPauseRollout\x12\".provisionr.v1.PauseRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"E\xa8\xed\x18\x02\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x027:\x01*Z\x17:\x01*\"\x12/v1/rollouts:pause\"\x19/v1/rollouts/{pool}:pause\x12\xa2\x01\n" +
+	"\rResumeRollout\x12#.provisionr.v1.ResumeRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\"G\xa8\xed\x18\x02\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x029:\x01*Z\x18:\x01*\"\x13/v1/rollouts:resume\"\x1a/v1/rollouts/{pool}:resume\x12\x85\x01\n" +
+	"\fAbortRollout\x12\".provisionr.v1.AbortRolloutRequest\x1a#.provisionr.v1.SteerRolloutResponse\",\xa8\xed\x18\x02\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/rollouts/{pool}:abort\x12\x81\x01\n" +
+	"\vUndoRollout\x12!.provisionr.v1.UndoRolloutRequest\x1a\".provisionr.v1.UndoRolloutResponse\"+\xa8\xed\x18\x02\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1d:\x01*\"\x18/v1/rollouts/{pool}:undo\x12\x82\x01\n" +
 	"\n" +
-	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x85\x01\n" +
-	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\")\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x80\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xe1\f\n" +
-	"\x0eMachineService\x12q\n" +
-	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12g\n" +
+	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x89\x01\n" +
+	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x84\x01\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x8e\r\n" +
+	"\x0eMachineService\x12u\n" +
+	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12k\n" +
 	"\n" +
-	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12\x82\x01\n" +
-	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\")\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12s\n" +
-	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1f\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12c\n" +
-	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\" \xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
-	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x87\x01\n" +
-	"\rUpgradeAgents\x12#.provisionr.v1.UpgradeAgentsRequest\x1a$.provisionr.v1.UpgradeAgentsResponse\")\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines:upgradeAgents0\x01\x12}\n" +
-	"\rRebootMachine\x12#.provisionr.v1.RebootMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines/{name}:reboot\x12\x87\x01\n" +
-	"\x0eReplaceMachine\x12$.provisionr.v1.ReplaceMachineRequest\x1a#.provisionr.v1.SteerRolloutResponse\"*\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/machines/{name}:replace\x12\x85\x01\n" +
-	"\rRemoveMachine\x12#.provisionr.v1.RemoveMachineRequest\x1a$.provisionr.v1.RemoveMachineResponse\")\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines/{name}:remove\x12z\n" +
-	"\x0eExplainMachine\x12 .provisionr.v1.GetMachineRequest\x1a!.provisionr.v1.MachineExplanation\"#\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/machines/{name}/why\x12}\n" +
-	"\vGetUserData\x12 .provisionr.v1.GetMachineRequest\x1a\".provisionr.v1.GetUserDataResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e\x12\x1c/v1/machines/{name}/userdata\x12z\n" +
+	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"#\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12\x86\x01\n" +
+	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12w\n" +
+	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"#\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12g\n" +
+	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\"$\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
+	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x8b\x01\n" +
+	"\rUpgradeAgents\x12#.provisionr.v1.UpgradeAgentsRequest\x1a$.provisionr.v1.UpgradeAgentsResponse\"-\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines:upgradeAgents0\x01\x12\x81\x01\n" +
+	"\rRebootMachine\x12#.provisionr.v1.RebootMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"-\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines/{name}:reboot\x12\x8b\x01\n" +
+	"\x0eReplaceMachine\x12$.provisionr.v1.ReplaceMachineRequest\x1a#.provisionr.v1.SteerRolloutResponse\".\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/machines/{name}:replace\x12\x89\x01\n" +
+	"\rRemoveMachine\x12#.provisionr.v1.RemoveMachineRequest\x1a$.provisionr.v1.RemoveMachineResponse\"-\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines/{name}:remove\x12~\n" +
+	"\x0eExplainMachine\x12 .provisionr.v1.GetMachineRequest\x1a!.provisionr.v1.MachineExplanation\"'\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x19\x12\x17/v1/machines/{name}/why\x12}\n" +
+	"\vGetUserData\x12 .provisionr.v1.GetMachineRequest\x1a\".provisionr.v1.GetUserDataResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e\x12\x1c/v1/machines/{name}/userdata\x12~\n" +
 	"\n" +
-	"GetConsole\x12 .provisionr.v1.GetConsoleRequest\x1a!.provisionr.v1.GetConsoleResponse\"'\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/machines/{name}/console2\xdb\x0e\n" +
+	"GetConsole\x12 .provisionr.v1.GetConsoleRequest\x1a!.provisionr.v1.GetConsoleResponse\"+\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/machines/{name}/console2\xdb\x0e\n" +
 	"\fInfraService\x12e\n" +
 	"\tListZones\x12\x1f.provisionr.v1.ListInfraRequest\x1a .provisionr.v1.ListZonesResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/zones\x12n\n" +
 	"\fListNetworks\x12\x1f.provisionr.v1.ListInfraRequest\x1a#.provisionr.v1.ListNetworksResponse\"\x18\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/networks\x12q\n" +
@@ -11003,18 +11003,18 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0eGetWorkflowRun\x12$.provisionr.v1.GetWorkflowRunRequest\x1a\x1a.provisionr.v1.WorkflowRun\"$\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/workflow-runs/{name}\x12\x85\x01\n" +
 	"\x10GetWorkflowFiles\x12&.provisionr.v1.GetWorkflowFilesRequest\x1a\x1b.provisionr.v1.WorkflowFile\"*\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02 \x12\x1e/v1/workflow-runs/{name}/files0\x01\x12\x82\x01\n" +
 	"\x0eAnswerApproval\x12$.provisionr.v1.AnswerApprovalRequest\x1a\x1a.provisionr.v1.WorkflowRun\".\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02$:\x01*\"\x1f/v1/workflow-runs/{name}:answer\x12\x85\x01\n" +
-	"\x10SteerWorkflowRun\x12&.provisionr.v1.SteerWorkflowRunRequest\x1a\x1a.provisionr.v1.WorkflowRun\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/workflow-runs/{name}:steer2\xe0\x01\n" +
-	"\fEventService\x12i\n" +
+	"\x10SteerWorkflowRun\x12&.provisionr.v1.SteerWorkflowRunRequest\x1a\x1a.provisionr.v1.WorkflowRun\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/workflow-runs/{name}:steer2\xe8\x01\n" +
+	"\fEventService\x12m\n" +
 	"\n" +
-	"ListEvents\x12 .provisionr.v1.ListEventsRequest\x1a!.provisionr.v1.ListEventsResponse\"\x16\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\f\x12\n" +
-	"/v1/events\x12e\n" +
-	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\"\x1c\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012k\n" +
-	"\fWatchService\x12[\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x15\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xb2\n" +
+	"ListEvents\x12 .provisionr.v1.ListEventsRequest\x1a!.provisionr.v1.ListEventsResponse\"\x1a\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\f\x12\n" +
+	"/v1/events\x12i\n" +
+	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\" \xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012o\n" +
+	"\fWatchService\x12_\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xb6\n" +
 	"\n" +
-	"\x0eClusterService\x12j\n" +
+	"\x0eClusterService\x12n\n" +
 	"\n" +
-	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
+	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
 	"\vListMembers\x12!.provisionr.v1.ListMembersRequest\x1a\".provisionr.v1.ListMembersResponse\"\x1f\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/cluster/members\x12\x88\x01\n" +
 	"\x0fCreateJoinToken\x12%.provisionr.v1.CreateJoinTokenRequest\x1a&.provisionr.v1.CreateJoinTokenResponse\"&\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1c:\x01*\"\x17/v1/cluster/join-tokens\x12x\n" +
 	"\fRemoveMember\x12\".provisionr.v1.RemoveMemberRequest\x1a\x1c.provisionr.v1.WriteResponse\"&\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1c*\x1a/v1/cluster/members/{name}\x12\x8e\x01\n" +
@@ -11024,7 +11024,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x89\x01\n" +
 	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records\x12]\n" +
-	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x012\x99\n" +
+	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x012\xa1\n" +
 	"\n" +
 	"\rAccessService\x12e\n" +
 	"\tListUsers\x12\x1f.provisionr.v1.ListUsersRequest\x1a .provisionr.v1.ListUsersResponse\"\x15\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\v\x12\t/v1/users\x12j\n" +
@@ -11040,11 +11040,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/tokens\x12o\n" +
 	"\vCreateToken\x12!.provisionr.v1.CreateTokenRequest\x1a\".provisionr.v1.CreateTokenResponse\"\x19\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x0f:\x01*\"\n" +
 	"/v1/tokens\x12m\n" +
-	"\vDeleteToken\x12!.provisionr.v1.DeleteTokenRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1d\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x13*\x11/v1/tokens/{name}\x12j\n" +
+	"\vDeleteToken\x12!.provisionr.v1.DeleteTokenRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1d\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x13*\x11/v1/tokens/{name}\x12n\n" +
 	"\n" +
-	"GetSession\x12 .provisionr.v1.GetSessionRequest\x1a!.provisionr.v1.GetSessionResponse\"\x17\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/session\x12l\n" +
+	"GetSession\x12 .provisionr.v1.GetSessionRequest\x1a!.provisionr.v1.GetSessionResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/session\x12p\n" +
 	"\n" +
-	"EndSession\x12 .provisionr.v1.EndSessionRequest\x1a\x1c.provisionr.v1.WriteResponse\"\x1e\xa8\xed\x18\x01\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/v1/session:endBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"EndSession\x12 .provisionr.v1.EndSessionRequest\x1a\x1c.provisionr.v1.WriteResponse\"\"\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/v1/session:endBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_services_proto_rawDescOnce sync.Once

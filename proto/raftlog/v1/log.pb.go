@@ -13,6 +13,7 @@ import (
 	v1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	descriptorpb "google.golang.org/protobuf/types/descriptorpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -4840,12 +4841,32 @@ func (x *AppliedRequest) GetFingerprint() []byte {
 	return nil
 }
 
+var file_raftlog_v1_log_proto_extTypes = []protoimpl.ExtensionInfo{
+	{
+		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
+		ExtensionType: (*string)(nil),
+		Field:         50973,
+		Name:          "raftlog.v1.changes",
+		Tag:           "bytes,50973,opt,name=changes",
+		Filename:      "raftlog/v1/log.proto",
+	},
+}
+
+// Extension fields to descriptorpb.FieldOptions.
+var (
+	// On a kind of Command: the one object that it changes, as KIND/NAME, where {FIELD} stands for a field of the command. If-Match
+	// is refused for commands without it.
+	//
+	// optional string changes = 50973;
+	E_Changes = &file_raftlog_v1_log_proto_extTypes[0]
+)
+
 var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -4853,16 +4874,16 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x9f\x1a\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xaf\x1c\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
 	"put_member\x18\x02 \x01(\v2\x15.raftlog.v1.PutMemberH\x00R\tputMember\x12?\n" +
 	"\rremove_member\x18\x03 \x01(\v2\x18.raftlog.v1.RemoveMemberH\x00R\fremoveMember\x12?\n" +
-	"\rapply_objects\x18\x04 \x01(\v2\x18.raftlog.v1.ApplyObjectsH\x00R\fapplyObjects\x12?\n" +
-	"\rdelete_object\x18\x05 \x01(\v2\x18.raftlog.v1.DeleteObjectH\x00R\fdeleteObject\x126\n" +
+	"\rapply_objects\x18\x04 \x01(\v2\x18.raftlog.v1.ApplyObjectsH\x00R\fapplyObjects\x12R\n" +
+	"\rdelete_object\x18\x05 \x01(\v2\x18.raftlog.v1.DeleteObjectB\x11\xea\xf1\x18\r{kind}/{name}H\x00R\fdeleteObject\x12H\n" +
 	"\n" +
-	"scale_pool\x18\x06 \x01(\v2\x15.raftlog.v1.ScalePoolH\x00R\tscalePool\x12B\n" +
+	"scale_pool\x18\x06 \x01(\v2\x15.raftlog.v1.ScalePoolB\x10\xea\xf1\x18\fpools/{name}H\x00R\tscalePool\x12B\n" +
 	"\x0ecreate_machine\x18\a \x01(\v2\x19.raftlog.v1.CreateMachineH\x00R\rcreateMachine\x12<\n" +
 	"\fbegin_launch\x18\b \x01(\v2\x17.raftlog.v1.BeginLaunchH\x00R\vbeginLaunch\x123\n" +
 	"\tset_phase\x18\t \x01(\v2\x14.raftlog.v1.SetPhaseH\x00R\bsetPhase\x120\n" +
@@ -4884,41 +4905,41 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"boot_stage\x18\x16 \x01(\v2\x15.raftlog.v1.BootStageH\x00R\tbootStage\x123\n" +
 	"\thand_over\x18\x17 \x01(\v2\x14.raftlog.v1.HandOverH\x00R\bhandOver\x12?\n" +
-	"\rrecord_notice\x18\x18 \x01(\v2\x18.raftlog.v1.RecordNoticeH\x00R\frecordNotice\x12?\n" +
-	"\radopt_machine\x18\x19 \x01(\v2\x18.raftlog.v1.AdoptMachineH\x00R\fadoptMachine\x126\n" +
+	"\rrecord_notice\x18\x18 \x01(\v2\x18.raftlog.v1.RecordNoticeH\x00R\frecordNotice\x12R\n" +
+	"\radopt_machine\x18\x19 \x01(\v2\x18.raftlog.v1.AdoptMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\fadoptMachine\x12Z\n" +
 	"\n" +
-	"put_secret\x18\x1a \x01(\v2\x15.raftlog.v1.PutSecretH\x00R\tputSecret\x12<\n" +
-	"\fbegin_reboot\x18\x1b \x01(\v2\x17.raftlog.v1.BeginRebootH\x00R\vbeginReboot\x12:\n" +
+	"put_secret\x18\x1a \x01(\v2\x15.raftlog.v1.PutSecretB\"\xea\xf1\x18\x1esecrets/{secret.metadata.name}H\x00R\tputSecret\x12O\n" +
+	"\fbegin_reboot\x18\x1b \x01(\v2\x17.raftlog.v1.BeginRebootB\x11\xea\xf1\x18\rmachines/{id}H\x00R\vbeginReboot\x12:\n" +
 	"\fput_zone_key\x18\x1c \x01(\v2\x16.raftlog.v1.PutZoneKeyH\x00R\n" +
 	"putZoneKey\x12C\n" +
-	"\x0fremove_zone_key\x18\x1d \x01(\v2\x19.raftlog.v1.RemoveZoneKeyH\x00R\rremoveZoneKey\x12E\n" +
-	"\rlose_machines\x18\x1e \x01(\v2\x18.raftlog.v1.LoseMachinesB\x04\xb0\xed\x18\x05H\x00R\floseMachines\x12T\n" +
+	"\x0fremove_zone_key\x18\x1d \x01(\v2\x19.raftlog.v1.RemoveZoneKeyH\x00R\rremoveZoneKey\x12]\n" +
+	"\rlose_machines\x18\x1e \x01(\v2\x18.raftlog.v1.LoseMachinesB\x1c\xb0\xed\x18\x05\xea\xf1\x18\x14providers/{provider}H\x00R\floseMachines\x12T\n" +
 	"\x12release_generation\x18\x1f \x01(\v2\x1d.raftlog.v1.ReleaseGenerationB\x04\xb0\xed\x18\x05H\x00R\x11releaseGeneration\x12<\n" +
 	"\n" +
 	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnB\x04\xb0\xed\x18\x05H\x00R\tbeginTurn\x126\n" +
-	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12E\n" +
-	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x04\xb0\xed\x18\x05H\x00R\fsteerRollout\x12H\n" +
-	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12K\n" +
-	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x04\xb0\xed\x18\x05H\x00R\x0ereplaceMachine\x12H\n" +
-	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x04\xb0\xed\x18\x05H\x00R\rremoveMachine\x12T\n" +
+	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12U\n" +
+	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x14\xb0\xed\x18\x05\xea\xf1\x18\fpools/{pool}H\x00R\fsteerRollout\x12H\n" +
+	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12\\\n" +
+	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12Y\n" +
+	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12T\n" +
 	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
-	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x12<\n" +
+	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x12U\n" +
 	"\n" +
-	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x04\xb0\xed\x18\x05H\x00R\tsetRecord\x129\n" +
+	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x1d\xb0\xed\x18\x05\xea\xf1\x18\x15records/{zone}/{name}H\x00R\tsetRecord\x129\n" +
 	"\tstart_run\x182 \x01(\v2\x14.raftlog.v1.StartRunB\x04\xb0\xed\x18\x05H\x00R\bstartRun\x12?\n" +
 	"\vadvance_run\x183 \x01(\v2\x16.raftlog.v1.AdvanceRunB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"advanceRun\x12?\n" +
-	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"answerGate\x129\n" +
-	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x04\xb0\xed\x18\x05H\x00R\bsteerRun\x12B\n" +
+	"advanceRun\x12V\n" +
+	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x1b\xb0\xed\x18\x05\xea\xf1\x18\x13workflow-runs/{run}H\x00R\n" +
+	"answerGate\x12P\n" +
+	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x1b\xb0\xed\x18\x05\xea\xf1\x18\x13workflow-runs/{run}H\x00R\bsteerRun\x12B\n" +
 	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggers\x12?\n" +
 	"\vrecord_jobs\x18F \x01(\v2\x16.raftlog.v1.RecordJobsB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"recordJobs\x12;\n" +
 	"\tautoscale\x18G \x01(\v2\x15.raftlog.v1.AutoscaleB\x04\xb0\xed\x18\x05H\x00R\tautoscale\x12?\n" +
 	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"expirePool\x12H\n" +
-	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x129\n" +
-	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x04\xb0\xed\x18\x06H\x00R\bpinImage\x12C\n" +
+	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x12I\n" +
+	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
 	"\x04kind\"\x82\x01\n" +
@@ -5214,7 +5235,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"error_hint\x18\x05 \x01(\tR\terrorHint\x12 \n" +
 	"\vfingerprint\x18\n" +
-	" \x01(\fR\vfingerprintB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
+	" \x01(\fR\vfingerprint:9\n" +
+	"\achanges\x12\x1d.google.protobuf.FieldOptions\x18\x9d\x8e\x03 \x01(\tR\achangesB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
 
 var (
 	file_raftlog_v1_log_proto_rawDescOnce sync.Once
@@ -5230,96 +5252,97 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 
 var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_raftlog_v1_log_proto_goTypes = []any{
-	(*Entry)(nil),                 // 0: raftlog.v1.Entry
-	(*Request)(nil),               // 1: raftlog.v1.Request
-	(*Command)(nil),               // 2: raftlog.v1.Command
-	(*Precondition)(nil),          // 3: raftlog.v1.Precondition
-	(*SetRecord)(nil),             // 4: raftlog.v1.SetRecord
-	(*InitCluster)(nil),           // 5: raftlog.v1.InitCluster
-	(*PutMember)(nil),             // 6: raftlog.v1.PutMember
-	(*RemoveMember)(nil),          // 7: raftlog.v1.RemoveMember
-	(*InitializeService)(nil),     // 8: raftlog.v1.InitializeService
-	(*LoseMachines)(nil),          // 9: raftlog.v1.LoseMachines
-	(*RecordAccount)(nil),         // 10: raftlog.v1.RecordAccount
-	(*PinImage)(nil),              // 11: raftlog.v1.PinImage
-	(*ApplyObjects)(nil),          // 12: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),          // 13: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),             // 14: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),         // 15: raftlog.v1.CreateMachine
-	(*HandOver)(nil),              // 16: raftlog.v1.HandOver
-	(*RecordNotice)(nil),          // 17: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),         // 18: raftlog.v1.RecordRestart
-	(*AdoptMachine)(nil),          // 19: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),     // 20: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),             // 21: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),               // 22: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),          // 23: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),        // 24: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),         // 25: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),            // 26: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),             // 27: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),            // 28: raftlog.v1.ExpirePool
-	(*StartRun)(nil),              // 29: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),           // 30: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),            // 31: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),            // 32: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),              // 33: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),           // 34: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),              // 35: raftlog.v1.SetPhase
-	(*BindKey)(nil),               // 36: raftlog.v1.BindKey
-	(*Quarantine)(nil),            // 37: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),           // 38: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),         // 39: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),           // 40: raftlog.v1.RecordEvent
-	(*Authority)(nil),             // 41: raftlog.v1.Authority
-	(*PutAuthority)(nil),          // 42: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),             // 43: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),          // 44: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),            // 45: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),         // 46: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),             // 47: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),           // 48: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),             // 49: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),          // 50: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),          // 51: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),       // 52: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),            // 53: raftlog.v1.Revocation
-	(*Revoke)(nil),                // 54: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),      // 55: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),         // 56: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),             // 57: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),        // 58: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 59: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),        // 60: raftlog.v1.AppliedRequest
-	nil,                           // 61: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                           // 62: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil), // 63: google.protobuf.Timestamp
-	(*v1.Caller)(nil),             // 64: provisionr.v1.Caller
-	(*v1.Version)(nil),            // 65: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),       // 66: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),            // 67: provisionr.v1.Cluster
-	(*v1.Object)(nil),             // 68: provisionr.v1.Object
-	(*v1.Member)(nil),             // 69: provisionr.v1.Member
-	(*v1.PinnedImage)(nil),        // 70: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),               // 71: provisionr.v1.Undo
-	(*v1.Notice)(nil),             // 72: provisionr.v1.Notice
-	(*v1.Failure)(nil),            // 73: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),        // 74: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),      // 75: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),        // 76: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),            // 77: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),         // 78: provisionr.v1.MachineRun
-	(*v1.Event)(nil),              // 79: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),     // 80: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),      // 81: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                 // 82: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),       // 83: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),        // 84: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),              // 85: provisionr.v1.Proof
-	(*v1.Facts)(nil),              // 86: provisionr.v1.Facts
-	(*v1.Secret)(nil),             // 87: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),            // 88: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),          // 89: provisionr.v1.JobStatus
+	(*Entry)(nil),                     // 0: raftlog.v1.Entry
+	(*Request)(nil),                   // 1: raftlog.v1.Request
+	(*Command)(nil),                   // 2: raftlog.v1.Command
+	(*Precondition)(nil),              // 3: raftlog.v1.Precondition
+	(*SetRecord)(nil),                 // 4: raftlog.v1.SetRecord
+	(*InitCluster)(nil),               // 5: raftlog.v1.InitCluster
+	(*PutMember)(nil),                 // 6: raftlog.v1.PutMember
+	(*RemoveMember)(nil),              // 7: raftlog.v1.RemoveMember
+	(*InitializeService)(nil),         // 8: raftlog.v1.InitializeService
+	(*LoseMachines)(nil),              // 9: raftlog.v1.LoseMachines
+	(*RecordAccount)(nil),             // 10: raftlog.v1.RecordAccount
+	(*PinImage)(nil),                  // 11: raftlog.v1.PinImage
+	(*ApplyObjects)(nil),              // 12: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),              // 13: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),                 // 14: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),             // 15: raftlog.v1.CreateMachine
+	(*HandOver)(nil),                  // 16: raftlog.v1.HandOver
+	(*RecordNotice)(nil),              // 17: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 18: raftlog.v1.RecordRestart
+	(*AdoptMachine)(nil),              // 19: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 20: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 21: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 22: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 23: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 24: raftlog.v1.ReplaceMachine
+	(*RemoveMachine)(nil),             // 25: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 26: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 27: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 28: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 29: raftlog.v1.StartRun
+	(*SeeTriggers)(nil),               // 30: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 31: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 32: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 33: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 34: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 35: raftlog.v1.SetPhase
+	(*BindKey)(nil),                   // 36: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 37: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 38: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 39: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 40: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 41: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 42: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 43: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 44: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 45: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 46: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 47: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 48: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 49: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 50: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 51: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 52: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 53: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 54: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 55: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 56: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),                 // 57: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 58: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 59: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 60: raftlog.v1.AppliedRequest
+	nil,                               // 61: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 62: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 63: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 64: provisionr.v1.Caller
+	(*v1.Version)(nil),                // 65: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 66: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 67: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 68: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 69: provisionr.v1.Member
+	(*v1.PinnedImage)(nil),            // 70: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 71: provisionr.v1.Undo
+	(*v1.Notice)(nil),                 // 72: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 73: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 74: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 75: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 76: provisionr.v1.WorkflowRun
+	(*v1.StepRun)(nil),                // 77: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 78: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 79: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 80: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 81: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 82: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 83: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 84: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 85: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 86: provisionr.v1.Facts
+	(*v1.Secret)(nil),                 // 87: provisionr.v1.Secret
+	(*v1.ZoneKey)(nil),                // 88: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),              // 89: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 90: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
@@ -5438,10 +5461,11 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	65,  // 113: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
 	65,  // 114: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
 	89,  // 115: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	116, // [116:116] is the sub-list for method output_type
-	116, // [116:116] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
+	90,  // 116: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	117, // [117:117] is the sub-list for method output_type
+	117, // [117:117] is the sub-list for method input_type
+	117, // [117:117] is the sub-list for extension type_name
+	116, // [116:117] is the sub-list for extension extendee
 	0,   // [0:116] is the sub-list for field type_name
 }
 
@@ -5523,12 +5547,13 @@ func file_raftlog_v1_log_proto_init() {
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   63,
-			NumExtensions: 0,
+			NumExtensions: 1,
 			NumServices:   0,
 		},
 		GoTypes:           file_raftlog_v1_log_proto_goTypes,
 		DependencyIndexes: file_raftlog_v1_log_proto_depIdxs,
 		MessageInfos:      file_raftlog_v1_log_proto_msgTypes,
+		ExtensionInfos:    file_raftlog_v1_log_proto_extTypes,
 	}.Build()
 	File_raftlog_v1_log_proto = out.File
 	file_raftlog_v1_log_proto_goTypes = nil
