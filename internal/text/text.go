@@ -1,7 +1,10 @@
 // Package text shortens and quotes text for use in messages, records and commands.
 package text
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // Head returns at most the first n bytes of s, ending at a character boundary. Invalid bytes become U+FFFD.
 func Head(s string, n int) string {
@@ -26,3 +29,25 @@ func LastLine(s string) string {
 
 // ShellQuote makes s one word for a shell (POSIX Shell Command Language, section 2.2.2).
 func ShellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+
+// Count writes "1 problem" or "2 problems".
+func Count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// MaxNamed bounds how many machines, or other things, a message names.
+const MaxNamed = 10
+
+// Few joins up to [MaxNamed] names and counts the rest.
+func Few(names []string) string {
+	switch {
+	case len(names) == 0:
+		return "(none)"
+	case len(names) > MaxNamed:
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:MaxNamed], ", "), len(names)-MaxNamed)
+	}
+	return strings.Join(names, ", ")
+}

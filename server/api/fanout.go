@@ -13,10 +13,10 @@ import (
 
 // fanOut calls f for each machine, at most FanOut at a time, and waits. It re-raises a panic in the caller's goroutine, where the
 // interceptors recover it.
-func fanOut(machines []*provisionrv1.Machine, f func(*provisionrv1.Machine)) {
-	work := make(chan *provisionrv1.Machine)
+func fanOut[M any](machines []M, f func(M)) {
+	work := make(chan M)
 	panics := make(chan any, len(machines))
-	one := func(m *provisionrv1.Machine) {
+	one := func(m M) {
 		defer func() {
 			if p := recover(); p != nil {
 				panics <- p
@@ -44,22 +44,10 @@ func fanOut(machines []*provisionrv1.Machine, f func(*provisionrv1.Machine)) {
 	}
 }
 
-// maxNamed bounds how many machines, or other things, an error names.
-const maxNamed = 10
-
-// living reports whether a machine may have an agent.
-func living(m *provisionrv1.Machine) bool {
-	switch m.GetStatus().GetPhase() {
-	case provisionrv1.Phase_PHASE_GONE, provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_LAUNCHING:
-		return false
-	}
-	return true
-}
-
 func livingOf(snapshot *state.Snapshot, pool string) []*provisionrv1.Machine {
 	var machines []*provisionrv1.Machine
 	for m := range snapshot.MachinesOf(pool) {
-		if living(m) {
+		if state.Living(m) {
 			machines = append(machines, m)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -47,12 +47,6 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 	}
 }
 
-// hasGroup reports whether a cloud's firewall is in front of a pool's machines.
-func hasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
-	at := s.Provider(state.ProviderName(pool))
-	return spec.Cloud(spec.ProviderKind(at)) || at.GetSpec().GetSim() != nil
-}
-
 // firewallIn returns a pool's firewall group as a state has it. It is empty if the pool does not exist.
 func (b *base) firewallIn(s *state.Snapshot, name string) provider.Firewall {
 	pool := s.Pool(name)
@@ -73,7 +67,7 @@ func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snaps
 		if objects[i].GetPool() != nil {
 			own[c.Name] = c
 		}
-		if c.Action != actionNone {
+		if c.Action != plan.None {
 			first = c
 			if own[c.Name] == c {
 				firstPool = c
@@ -85,10 +79,10 @@ func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snaps
 	for pool := range after.Pools() {
 		name := pool.GetMetadata().GetName()
 		switch {
-		case !hasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
+		case !plan.HasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
 			continue
 		case own[name] != nil:
-			if own[name].Action != actionNone {
+			if own[name].Action != plan.None {
 				continue
 			}
 		case cause == nil, ctx.Err() != nil, !auth.Sees(ctx, name), slices.Equal(b.firewallIn(snapshot, name).Rules, b.firewallIn(after, name).Rules):

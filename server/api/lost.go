@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -97,7 +98,7 @@ func checkNotOwner(snapshot *state.Snapshot, member string) error {
 			}
 		}
 		if len(machines)+len(pools) > 0 {
-			lost = append(lost, fmt.Sprintf("provider %s with machines %s, for pools %s", name, few(machines), few(pools)))
+			lost = append(lost, fmt.Sprintf("provider %s with machines %s, for pools %s", name, text.Few(machines), text.Few(pools)))
 		}
 	}
 	if lost == nil {
@@ -105,15 +106,4 @@ func checkNotOwner(snapshot *state.Snapshot, member string) error {
 	}
 	return errs.New(errs.Conflict, "cannot remove server %s: it alone can reach %s", member, strings.Join(lost, "; and ")).
 		WithHint("delete the pools or move them to another provider first; `provisionr cluster remove-member %s --abandon` gives up the machines and their disks", member)
-}
-
-// few joins up to maxNamed names and counts the rest.
-func few(names []string) string {
-	switch {
-	case len(names) == 0:
-		return "(none)"
-	case len(names) > maxNamed:
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
-	}
-	return strings.Join(names, ", ")
 }

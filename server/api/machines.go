@@ -84,7 +84,7 @@ func selectMachines(snapshot *state.Snapshot, selector string) ([]*provisionrv1.
 	case selector == "all":
 		var machines []*provisionrv1.Machine
 		for m := range snapshot.Machines() {
-			if living(m) {
+			if state.Living(m) {
 				machines = append(machines, m)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,14 +20,6 @@ type manifestService struct {
 	provisionrv1.UnimplementedManifestServiceServer
 	*base
 }
-
-// Actions of a change.
-const (
-	actionCreate = "create"
-	actionUpdate = "update"
-	actionDelete = "delete"
-	actionNone   = "none"
-)
 
 func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	return s.plan(ctx, req, nil)
@@ -60,7 +53,7 @@ func (s *manifestService) plan(ctx context.Context, req *provisionrv1.PlanReques
 	if err != nil {
 		return nil, err
 	}
-	changes, err := plan(ctx, snapshot, after, objects)
+	changes, err := request(ctx, snapshot, after).Applying(ctx, objects)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +95,7 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 		// Propose it anyway, so that a repeated request gets its original result.
 		after = snapshot
 	}
-	changes, err := plan(ctx, snapshot, after, objects)
+	changes, err := request(ctx, snapshot, after).Applying(ctx, objects)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +115,11 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 		}
 	}
 	return &provisionrv1.ApplyResponse{Changes: changes, Version: version}, nil
+}
+
+// request is what a plan needs to know of a call.
+func request(ctx context.Context, before, after *state.Snapshot) plan.Request {
+	return plan.Request{Before: before, After: after, Now: time.Now(), Sees: func(pool string) bool { return auth.Sees(ctx, pool) }}
 }
 
 // applyObjects is the command that applies what a manifest holds.
@@ -200,7 +198,7 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 		return nil, err
 	}
 	for _, o := range objects {
-		before := present(snapshot, spec.KindOf(o), spec.Name(o))
+		before := snapshot.Object(spec.KindOf(o), spec.Name(o))
 		if at := spec.Metadata(before).GetDeleted(); at != nil {
 			return nil, errs.New(errs.Conflict, "cannot change %s %q: it is being deleted", spec.KindOf(o), spec.Name(o)).
 				WithHint("wait until it is gone, or choose another name")
@@ -234,44 +232,6 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 	return objects, nil
 }
 
-// plan describes the effect of applying the objects, given the states before and after.
-func plan(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Change, error) {
-	var changes []*provisionrv1.Change
-	others := newNeighbours(ctx, snapshot, after)
-	for _, o := range objects {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		c := &provisionrv1.Change{Action: actionUpdate, Kind: spec.KindOf(o), Name: spec.Name(o)}
-		changes = append(changes, c)
-		before := present(snapshot, c.Kind, c.Name)
-		c.Fields = changedFields(before, o)
-		if p := before.GetPool(); p != nil {
-			now, then := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
-			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, now, then), settingsFields(snapshot, after, now, then))
-			c.Warnings = keptSecrets(after, then)
-		}
-		switch {
-		case before == nil:
-			c.Action = actionCreate
-		case len(c.Fields) == 0 && !others.catchUpWith(c):
-			c.Action = actionNone
-			continue
-		}
-		turnover := false
-		if p := o.GetPool(); p != nil {
-			turnover = consequences(snapshot, after, before.GetPool(), p, c)
-			fleetConsequences(snapshot, before.GetPool(), p, c, time.Now())
-		}
-		if z := o.GetZone(); z != nil {
-			zoneConsequences(snapshot, before.GetZone(), z, c)
-		}
-		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
-		others.describe(c, turnover)
-	}
-	return changes, nil
-}
-
 // knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
 func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
 	return func(kind, name string) bool {
@@ -279,48 +239,6 @@ func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
 			// Avoid decoding the zone's records for every reference.
 			return snapshot.Zone(name) != nil
 		}
-		return present(snapshot, kind, name) != nil
+		return snapshot.Object(kind, name) != nil
 	}
-}
-
-// present returns a stored object, or nil. Kinds are spelled as in manifests.
-func present(snapshot *state.Snapshot, kind, name string) *provisionrv1.Object {
-	switch kind {
-	case "Pool":
-		return object(snapshot.Pool(name))
-	case "Zone":
-		return object(snapshot.WholeZone(name))
-	case "Network":
-		return object(snapshot.Network(name))
-	case "Provider":
-		return object(snapshot.Provider(name))
-	case "User":
-		return object(snapshot.User(name))
-	case "Vpn":
-		return object(snapshot.Vpn(name))
-	case "VpnPeer":
-		return object(snapshot.VpnPeer(name))
-	case "Workflow":
-		return object(snapshot.Workflow(name))
-	}
-	return nil
-}
-
-// changedFields lists the user's changes, ignoring the values that a provider added.
-func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
-	if n := before.GetNetwork(); n.GetWritten() != nil {
-		n = proto.CloneOf(n)
-		n.Spec = n.GetWritten()
-		before = object(n)
-	}
-	return spec.Diff(before, after)
-}
-
-// object wraps a row, or returns nil for a nil row.
-func object[T comparable](row T) *provisionrv1.Object {
-	var none T
-	if row == none {
-		return nil
-	}
-	return state.ObjectOf(row)
 }

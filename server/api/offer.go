@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -58,11 +59,11 @@ func (b *base) ask(ctx context.Context, snapshot, after *state.Snapshot, objects
 	for i, o := range objects {
 		q := &inquiry{base: b, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
 		switch {
-		case changes[i].Action == actionNone:
+		case changes[i].Action == plan.None:
 		case o.GetPool() != nil:
 			q.pool, q.grows = o.GetPool(), slices.ContainsFunc(changes[i].Machines, launches)
 			pools = append(pools, q)
-		case o.GetProvider() != nil && changes[i].Action == actionUpdate:
+		case o.GetProvider() != nil && changes[i].Action == plan.Update:
 			q.resettled = o.GetProvider()
 			providers = append(providers, q)
 		}

@@ -24,6 +24,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/audit"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 var schemathesisFlags = flag.String("schemathesis", "--max-examples 20 --generation-deterministic", "flags for `schemathesis run`")
@@ -103,7 +104,7 @@ func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		name := "u-" + newID()
 		secret, sum := auth.NewToken(name)
 		s.user(name, admin)
-		s.commit(object(&provisionrv1.Token{
+		s.commit(state.ObjectOf(&provisionrv1.Token{
 			Metadata: &provisionrv1.Metadata{Name: name}, User: name, Role: admin, SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(time.Hour)),
 		}))
 		defer s.Do(r.Context(), nil, "", deleteObject("users", name))

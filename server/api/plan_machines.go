@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,19 +12,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 const (
 	defaultPreviewTimeout = 30 * time.Second
 	maxPreviewTimeout     = 10 * time.Minute
+	// interruptTimeout limits how long a plan waits for machines. It is short because a user is waiting.
+	interruptTimeout = 5 * time.Second
 	// maxResources limits the resources listed for one machine, and maxDiff each of their texts in bytes.
 	maxResources = 1000
 	maxDiff      = 4 << 10
 	// maxPreviews limits all texts of one response, in bytes. Further resources are only counted.
 	maxPreviews = 16 << 20
-	// maxMissing limits the machines that are listed although they do not exist yet.
-	maxMissing = 100
 )
 
 // PlanMachines asks machines how they differ from their desired state, either the current one or the one after Apply.
@@ -47,23 +50,18 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 		return nil, err
 	}
 	resp := &provisionrv1.PlanMachinesResponse{Version: snapshot.Version()}
-	plans := map[string]*provisionrv1.MachinePlan{}
-	var asked []*provisionrv1.Machine
+	for _, pool := range pools {
+		resp.Machines = append(resp.Machines, plan.Machines(after, pool)...)
+	}
 	var room atomic.Int64
 	room.Store(maxPreviews)
-	for _, pool := range pools {
-		for _, t := range targets(after, pool) {
-			resp.Machines = append(resp.Machines, t.plan)
-			if t.plan.Error == "" {
-				plans[t.plan.Id] = t.plan
-				asked = append(asked, t.machine)
-			}
+	fanOut(resp.Machines, func(p *provisionrv1.MachinePlan) {
+		if p.Error != "" {
+			return
 		}
-	}
-	fanOut(asked, func(m *provisionrv1.Machine) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		s.preview(ctx, after, plans[m.GetMetadata().GetName()], &room)
+		s.preview(ctx, after, p, &room)
 	})
 	return resp, ctx.Err()
 }
@@ -102,54 +100,22 @@ func previewed(after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]
 	return pools, nil
 }
 
-// target is a machine of a plan; one with an error is not asked.
-type target struct {
-	plan    *provisionrv1.MachinePlan
-	machine *provisionrv1.Machine
-}
-
-// targets are the machines that a pool has or would have, by index.
-func targets(after *state.Snapshot, pool *provisionrv1.Pool) []target {
-	name := pool.GetMetadata().GetName()
-	var out []target
-	have := map[uint32]bool{}
-	for m := range after.MachinesOf(name) {
-		p := &provisionrv1.MachinePlan{Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName()}
-		switch m.GetStatus().GetPhase() {
-		case provisionrv1.Phase_PHASE_GONE:
+// interrupts asks connected machines what the changes would interrupt. It samples at most FanOut machines of each pool.
+func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state.Snapshot, changes []*provisionrv1.Change) {
+	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
+	defer cancel()
+	connected, _ := s.Agents.Connected()
+	turns := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(snapshot) })
+	for _, c := range changes {
+		sample := request(ctx, snapshot, after).Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, FanOut)
+		if sample == nil {
 			continue
-		case provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DRAINING:
-			p.Error = "it is being deleted"
 		}
-		have[m.GetSpec().GetIndex()] = true
-		switch why := state.Outdated(pool, m); {
-		case p.Error != "":
-		case !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil:
-			p.Error = "it would be deleted"
-		case why != "":
-			p.Error = "it would be replaced: " + why
-		case !living(m):
-			p.Error = "it has not been launched yet"
-		}
-		out = append(out, target{p, m})
+		var room atomic.Int64
+		room.Store(maxPreviews)
+		fanOut(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, after, p, &room) })
+		c.Interrupts = sample.Interrupts(turns()[c.Name])
 	}
-	missing := 0
-	for index := range state.FinalNumbers(pool) {
-		switch {
-		case have[index]:
-		case missing < maxMissing:
-			missing++
-			out = append(out, target{plan: &provisionrv1.MachinePlan{
-				Machine: fmt.Sprintf("%s-%d", name, index), Error: "it does not exist yet: it would be created",
-			}})
-		default:
-			missing++
-		}
-	}
-	if missing > maxMissing {
-		out[len(out)-1].plan.Error += fmt.Sprintf(", along with %d more in the pool", missing-maxMissing)
-	}
-	return out
 }
 
 // preview asks one machine and completes its plan. room is the space left in the response, in bytes.

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -16,7 +17,7 @@ func (b *base) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*p
 	var asked []*inquiry
 	for i, o := range objects {
 		n := o.GetNetwork()
-		if n == nil || changes[i].Action == actionNone || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
+		if n == nil || changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
 			continue
 		}
 		asked = append(asked, &inquiry{base: b, snapshot: snapshot, objects: objects, change: changes[i], alone: n})
@@ -48,7 +49,7 @@ func (b *base) checkOverlaps(ctx context.Context, snapshot *state.Snapshot, obje
 		for _, q := range networks {
 			name := q.completed.GetMetadata().GetName()
 			with = slices.DeleteFunc(with, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
-			with = append(with, object(q.completed))
+			with = append(with, state.ObjectOf(q.completed))
 		}
 		_, err := b.Future(auth.CallerOf(ctx), applyObjects(snapshot, with))
 		if err == nil {

@@ -32,7 +32,7 @@ func (s *infraService) setRecord(ctx context.Context, requestID string, c *raftl
 		c.Record.Name = c.Name
 	}
 	zone, _ = state.WithRecord(zone, c.Name, c.Record)
-	if err := spec.ValidateAll([]*provisionrv1.Object{object(zone)}, spec.Options{}); err != nil {
+	if err := spec.ValidateAll([]*provisionrv1.Object{state.ObjectOf(zone)}, spec.Options{}); err != nil {
 		return nil, err
 	}
 	return s.written(ctx, requestID, &raftlogv1.Command{Kind: &raftlogv1.Command_SetRecord{SetRecord: c}})

@@ -6,6 +6,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan"
 )
 
 // ReplaceMachine records a request to replace a machine. The leader carries it out in the machine's turn.
@@ -33,7 +34,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	}
 	message := slot + " stays"
 	if !req.Cancel {
-		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, disksOf(m))
+		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, plan.DisksOf(m))
 	}
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil
 }

@@ -3,92 +3,20 @@ package api
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
-	"google.golang.org/protobuf/proto"
+	"github.com/provisionr/provisionr/server/why"
 )
-
-// revisions returns a pool's stored revisions, oldest first. It includes the current one even if the pool predates revisions.
-func revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Revision {
-	all := slices.Collect(snapshot.Revisions(p.GetMetadata().GetName()))
-	if len(all) == 0 || all[len(all)-1].GetGeneration() != p.GetMetadata().GetGeneration() {
-		all = append(all, snapshot.CurrentRevision(p))
-	}
-	return all
-}
 
 func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
 	snapshot, p, err := s.pool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
-	have := map[uint64]uint32{}
-	for m := range snapshot.MachinesOf(req.Pool) {
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			have[state.Wanted(p, m)]++
-		}
-	}
-	resp := &provisionrv1.ListRevisionsResponse{Version: snapshot.Version()}
-	all := revisions(snapshot, p)
-	for i, r := range all {
-		info := &provisionrv1.RevisionInfo{
-			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
-			Undo: r.GetUndo(),
-		}
-		if i > 0 {
-			info.Changes = changesBetween(all[i-1], r)
-		}
-		for _, earlier := range slices.Backward(all[:i]) {
-			if state.SameButForSize(earlier, r) {
-				info.As = earlier.GetGeneration()
-				break
-			}
-		}
-		resp.Revisions = append(resp.Revisions, info)
-	}
-	slices.Reverse(resp.Revisions)
-	return resp, nil
-}
-
-// changesBetween names the top-level spec fields and the secrets that differ between two revisions.
-func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
-	was, is := from.GetSpec().ProtoReflect(), to.GetSpec().ProtoReflect()
-	fields := is.Descriptor().Fields()
-	for i := range fields.Len() {
-		if f := fields.Get(i); was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f)) {
-			changes = append(changes, f.JSONName())
-		}
-	}
-	for _, name := range state.ChangedSecrets(from, to) {
-		changes = append(changes, "secret "+name)
-	}
-	if !proto.Equal(from.GetNetwork(), to.GetNetwork()) {
-		changes = append(changes, "network settings")
-	}
-	return changes
-}
-
-func fieldsBetween(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
-	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
-		return object(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
-	}
-	return slices.Concat(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to))
-}
-
-// settingsFields describes how the network's settings differ between two revisions of a pool, each of its own state.
-func settingsFields(before, after *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
-	settings := func(s *state.Snapshot, r *provisionrv1.Revision) *provisionrv1.Object {
-		return object(&provisionrv1.Network{Spec: state.Settings(r, s.NetworkOf(s.Pool(r.GetPool())))})
-	}
-	fields := spec.Diff(settings(before, from), settings(after, to))
-	for _, f := range fields {
-		f.Path = "network" + strings.TrimPrefix(f.Path, "spec")
-	}
-	return fields
+	return &provisionrv1.ListRevisionsResponse{Revisions: why.Revisions(snapshot, p), Version: snapshot.Version()}, nil
 }
 
 func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
@@ -96,7 +24,7 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 	if err != nil {
 		return nil, err
 	}
-	all := revisions(snapshot, p)
+	all := snapshot.RevisionsOf(p)
 	to := len(all) - 1
 	if req.To != 0 {
 		if to, err = revisionAt(all, req.To); err != nil {
@@ -114,7 +42,7 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 		return nil, err
 	}
 	return &provisionrv1.DiffRevisionsResponse{
-		From: all[from].GetGeneration(), To: all[to].GetGeneration(), Fields: fieldsBetween(snapshot, all[from], all[to]), Version: snapshot.Version(),
+		From: all[from].GetGeneration(), To: all[to].GetGeneration(), Fields: plan.Between(snapshot, all[from], all[to]), Version: snapshot.Version(),
 	}, nil
 }
 
@@ -142,7 +70,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	wanted := state.Reverted(p.GetSpec(), to.GetSpec())
 	wanted.Size, wanted.KeepSize = 0, true
 	m := p.GetMetadata()
-	objects := []*provisionrv1.Object{object(&provisionrv1.Pool{
+	objects := []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{
 		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Spec: wanted,
 		Metadata: &provisionrv1.Metadata{Name: m.GetName(), Labels: m.GetLabels(), Annotations: m.GetAnnotations()},
 	})}
@@ -153,12 +81,12 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: m.GetGeneration()}
 	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	if req.DryRun {
-		plan, err := manifests.plan(ctx, &provisionrv1.PlanRequest{Objects: objects}, undo)
+		planned, err := manifests.plan(ctx, &provisionrv1.PlanRequest{Objects: objects}, undo)
 		if err != nil {
 			return nil, err
 		}
-		resp.Change, resp.Version = plan.Changes[0], plan.Version
-		resp.Change.Warnings = append(resp.Change.Warnings, lostSecrets(snapshot, to)...)
+		resp.Change, resp.Version = planned.Changes[0], planned.Version
+		resp.Change.Warnings = append(resp.Change.Warnings, plan.LostSecrets(snapshot, to)...)
 		return resp, nil
 	}
 	applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
@@ -175,7 +103,7 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 	pool, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	target := snapshot.UndoTarget(p)
 	if to != 0 {
-		all := revisions(snapshot, p)
+		all := snapshot.RevisionsOf(p)
 		i, err := revisionAt(all, to)
 		if err != nil {
 			return nil, err

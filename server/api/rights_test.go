@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // What a role on single pools is good for. Every other method, including any new one, must refuse it.
@@ -67,7 +68,7 @@ func (c *cluster) bearing(token *provisionrv1.Token) context.Context {
 	token = proto.CloneOf(token)
 	token.Metadata = &provisionrv1.Metadata{Name: newID()}
 	secret, token.SecretSha256 = auth.NewToken(token.Metadata.Name)
-	c.commit(object(token))
+	c.commit(state.ObjectOf(token))
 	return metadata.AppendToOutgoingContext(c.t.Context(), "authorization", "Bearer "+secret)
 }
 
@@ -241,7 +242,6 @@ func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
 
 func TestPlanNamesLostAccess(t *testing.T) {
 	c := newTenants(t)
-	var got listing
-	got.user(c.store.Read().User("team"), c.objectWith("User", "team", "role: viewer").GetUser())
+	got := c.planned(applying(c.objectWith("User", "team", "role: viewer"))).Losses
 	sameLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`, "user team gains the role viewer")
 }

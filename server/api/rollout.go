@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 type rolloutService struct {
@@ -26,16 +28,9 @@ func (s *rolloutService) ListRollouts(ctx context.Context, req *provisionrv1.Lis
 	return &provisionrv1.ListRolloutsResponse{Rollouts: Rollouts(snapshot), Version: snapshot.Version()}, nil
 }
 
-// Rollouts returns the rollout status of every pool that is not being deleted.
+// Rollouts returns the present rollout status of every pool that is not being deleted.
 func Rollouts(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
-	var out []*provisionrv1.RolloutStatus
-	history := rolloutHistories(snapshot)
-	for p := range snapshot.Pools() {
-		if p.GetMetadata().GetDeleted() == nil {
-			out = append(out, rolloutStatus(snapshot, p, history, time.Now()))
-		}
-	}
-	return out
+	return why.Rollouts(snapshot, time.Now())
 }
 
 func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRolloutRequest) (*provisionrv1.RolloutStatus, error) {
@@ -46,7 +41,7 @@ func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRo
 	if current := p.GetMetadata().GetGeneration(); req.Generation > current {
 		return nil, errs.New(errs.NotFound, "pool %s has no generation %d: it is at %d", req.Pool, req.Generation, current)
 	}
-	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
+	status := why.Rollout(snapshot, p, time.Now())
 	if req.Generation != 0 {
 		status.Outcome = poolview.Outcome(snapshot, p, req.Generation)
 	}
@@ -96,7 +91,7 @@ func recordedReason(ctx context.Context, reason string) string {
 }
 
 func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.PauseRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	why := recordedReason(ctx, req.Reason)
+	reason := recordedReason(ctx, req.Reason)
 	if req.Pool == "" {
 		snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 		if err != nil {
@@ -105,7 +100,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		if paused := snapshot.Cluster().GetPaused(); paused != "" {
 			return noChangeResponse(snapshot, "all pools are paused already: %s", paused)
 		}
-		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &why},
+		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &reason},
 			"all pools are paused: healthy machines will not be interrupted; failed machines are still repaired%s", pausedPoolsClause(snapshot))
 	}
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
@@ -115,7 +110,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 	if paused := p.GetRollout().GetPaused(); paused != "" {
 		return noChangeResponse(snapshot, "pool %s is paused already: %s", req.Pool, paused)
 	}
-	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Paused: &why},
+	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Paused: &reason},
 		"pool %s is paused: healthy machines will not be interrupted%s; failed machines are still repaired", req.Pool, openTurnsClause(snapshot, req.Pool))
 }
 
@@ -130,7 +125,7 @@ func openTurnsClause(snapshot *state.Snapshot, pool string) string {
 	if slots == nil {
 		return ""
 	}
-	return " once the turn of " + few(slots) + " is over"
+	return " once the turn of " + text.Few(slots) + " is over"
 }
 
 func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
@@ -153,7 +148,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if snapshot.Cluster().GetPaused() != "" {
 		still = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
 	}
-	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
+	status := why.Rollout(snapshot, p, time.Now())
 	switch {
 	case req.AtOnce && still != "":
 		return nil, errs.New(errs.Conflict, "cannot change all machines of pool %s at once: all pools are paused: %s", req.Pool, snapshot.Cluster().GetPaused()).
@@ -166,7 +161,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 		return s.steer(ctx, req.RequestId, c, "retrying generation %d of pool %s; it was halted: %s%s", generation, req.Pool, r.GetHalted(), still)
 	case c.Paused != nil:
 		return s.steer(ctx, req.RequestId, c, "pool %s is resumed; it was paused: %s%s", req.Pool, r.GetPaused(), still)
-	case awaitsApproval(p, status):
+	case why.AwaitsApproval(p, status):
 		c.Approved = true
 		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
 	}
@@ -201,7 +196,7 @@ func pausedPoolsClause(snapshot *state.Snapshot) string {
 	if names == nil {
 		return ""
 	}
-	return "; paused individually: " + few(names)
+	return "; paused individually: " + text.Few(names)
 }
 
 func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
@@ -213,12 +208,12 @@ func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.Abo
 	if halted := p.GetRollout().GetHalted(); halted != "" {
 		return noChangeResponse(snapshot, "generation %d of pool %s is already halted: %s", generation, req.Pool, halted)
 	}
-	status := rolloutStatus(snapshot, p, rolloutHistories(snapshot), time.Now())
-	if status.State == rolloutDone {
+	status := why.Rollout(snapshot, p, time.Now())
+	if status.State == why.RolloutDone {
 		return nil, errs.New(errs.Conflict, "cannot halt generation %d of pool %s: it is on all machines already", generation, req.Pool).
 			WithHint("`provisionr rollout undo %s` rolls it back", req.Pool)
 	}
-	why := recordedReason(ctx, req.Reason)
-	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, Halted: &why},
+	reason := recordedReason(ctx, req.Reason)
+	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, Halted: &reason},
 		"generation %d of pool %s is halted: %d of %d machines have it, and the rest stay unchanged", generation, req.Pool, status.Done, status.Size)
 }

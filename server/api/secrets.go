@@ -3,16 +3,13 @@ package api
 import (
 	"context"
 	"crypto/subtle"
-	"fmt"
-	"maps"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 type secretService struct {
@@ -65,7 +62,7 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 			PutSecret: &raftlogv1.PutSecret{Secret: secret, Uid: uid, SameValue: s.hasValue(snapshot, req.Name, req.Value)},
 		}})
 		if err == nil {
-			resp.Rollouts = rolloutsOfSecret(s.State.Read(), req.Name)
+			resp.Rollouts = why.RolloutsOfSecret(s.State.Read(), req.Name, time.Now())
 		}
 		// A request id keeps its first result.
 		if !errs.Is(err, errs.Conflict) || req.RequestId != "" || try == secretTries {
@@ -82,50 +79,6 @@ func (s *secretService) hasValue(snapshot *state.Snapshot, name string, value []
 	}
 	current, err := s.Authority.OpenSecret(secret)
 	return err == nil && subtle.ConstantTimeCompare(current, value) == 1
-}
-
-// rolloutsOfSecret returns the rollouts that have yet to bring a secret's value to all machines of their pools.
-func rolloutsOfSecret(snapshot *state.Snapshot, name string) (rollouts []*provisionrv1.RolloutStatus) {
-	histories := sync.OnceValue(func() map[string]rolloutHistory { return rolloutHistories(snapshot) })
-	for p := range snapshot.Pools() {
-		current := snapshot.CurrentRevision(p)
-		pending := !current.GetProven() && p.GetMetadata().GetDeleted() == nil
-		if pending && slices.Contains(state.ChangedSecrets(baseline(snapshot, current), current), name) {
-			rollouts = append(rollouts, rolloutStatus(snapshot, p, histories(), time.Now()))
-		}
-	}
-	return rollouts
-}
-
-// secretFields describes the secrets whose values differ between two revisions of a pool, by their revisions.
-func secretFields(snapshot *state.Snapshot, from, to *provisionrv1.Revision) (fields []*provisionrv1.FieldChange) {
-	for _, name := range state.ChangedSecrets(from, to) {
-		revision := func(r *provisionrv1.Revision) string {
-			return fmt.Sprintf("revision %d", snapshot.SecretRevision(r, name))
-		}
-		fields = append(fields, &provisionrv1.FieldChange{Path: "secrets[" + name + "]", Before: revision(from), After: revision(to)})
-	}
-	return fields
-}
-
-// keptSecrets tells of the secrets of which a revision of a pool does not use the current value.
-func keptSecrets(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []string) {
-	for _, name := range slices.Sorted(maps.Keys(r.GetSecrets())) {
-		notes = append(notes, fmt.Sprintf("the pool keeps revision %d of secret %s, not the current %d, until you run `provisionr secret set %s`",
-			r.GetSecrets()[name], name, snapshot.Secret(name).GetRevision(), name))
-	}
-	return notes
-}
-
-// lostSecrets tells of the values that a return to a revision cannot bring back.
-func lostSecrets(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []string) {
-	for _, name := range slices.Sorted(maps.Keys(r.GetSecrets())) {
-		if revision := r.GetSecrets()[name]; snapshot.SecretAt(name, revision) == nil {
-			notes = append(notes, fmt.Sprintf("generation %d had revision %d of secret %s, which is no longer kept: the pool gets the current value",
-				r.GetGeneration(), revision, name))
-		}
-	}
-	return notes
 }
 
 func (s *secretService) DeleteSecret(ctx context.Context, req *provisionrv1.DeleteSecretRequest) (*provisionrv1.WriteResponse, error) {

@@ -281,7 +281,7 @@ func TestUndoTakesASecretBack(t *testing.T) {
 	}
 	applied, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: poolWithSecret()})
 	c.ok(err)
-	if got := applied.Changes[0]; got.GetAction() != actionNone || !strings.Contains(fmt.Sprint(got.GetWarnings()), "keeps revision 1 of secret db") {
+	if got := applied.Changes[0]; got.GetAction() != "none" || !strings.Contains(fmt.Sprint(got.GetWarnings()), "keeps revision 1 of secret db") {
 		t.Errorf("got %v, want no change and a warning", got)
 	}
 	if got, want := c.valuesOf(machines), []string{"good", "good", "good"}; !slices.Equal(got, want) {

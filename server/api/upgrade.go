@@ -104,7 +104,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		now := s.State.Read()
 		m := now.Machine(id)
 		switch rollback := lastRollback(now, id); {
-		case m == nil || !living(m):
+		case m == nil || !state.Living(m):
 			return fail(errs.New(errs.Conflict, "the machine was deleted meanwhile"))
 		case runs(m, program, s.Version):
 			r.State, r.Version = upgraded, m.GetStatus().GetAgent().GetVersion()

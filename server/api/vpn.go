@@ -101,24 +101,3 @@ func ranges(n *agentv1.VpnNode) []string {
 	}
 	return append(all, n.GetRoutes()...)
 }
-
-// meshLimitWarning warns if a pool grows a VPN without relays beyond its mesh limit.
-func meshLimitWarning(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
-	name := pool.GetSpec().GetVpn().GetName()
-	vpn := snapshot.Vpn(name)
-	if vpn == nil {
-		return ""
-	}
-	relay, machines := pool.GetSpec().GetVpn().GetRelay(), pool.GetSpec().GetSize()
-	for other := range snapshot.Pools() {
-		if other.GetMetadata().GetName() != pool.GetMetadata().GetName() && other.GetSpec().GetVpn().GetName() == name {
-			machines += other.GetSpec().GetSize()
-			relay = relay || other.GetSpec().GetVpn().GetRelay()
-		}
-	}
-	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
-	if relay || machines <= limit {
-		return ""
-	}
-	return fmt.Sprintf("vpn %s would have %d machines, more than its meshLimit of %d, and no relay: each new machine reconfigures all others. Set vpn: {name: %s, relay: true} on a pool that all machines can reach", name, machines, limit, name)
-}

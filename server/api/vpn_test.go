@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"encoding/base64"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -63,12 +64,12 @@ func TestVpnsAreAppliedAndRead(t *testing.T) {
 	// What is there already is no change; another key is one.
 	plan, err := manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{vpnPeer("laptop", "office", 1)}})
 	c.ok(err)
-	if plan.Changes[0].Action != actionNone {
+	if plan.Changes[0].Action != "none" {
 		t.Errorf("the same peer again: %v", plan.Changes[0])
 	}
 	plan, err = manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{vpnPeer("laptop", "office", 2)}})
 	c.ok(err)
-	if ch := plan.Changes[0]; ch.Action != actionUpdate || len(ch.Fields) != 1 || ch.Fields[0].GetPath() != "spec.publicKey" {
+	if ch := plan.Changes[0]; ch.Action != "update" || len(ch.Fields) != 1 || ch.Fields[0].GetPath() != "spec.publicKey" {
 		t.Errorf("another key: %v", ch)
 	}
 	all, err := vpns.ListVpns(t.Context(), &provisionrv1.ListInfraRequest{})
@@ -172,7 +173,7 @@ func TestPlanWarnsOfAnOutgrownMesh(t *testing.T) {
 		pool *provisionrv1.Object
 		warn bool
 	}{{member("b", 1, false), false}, {member("b", 2, false), true}, {member("b", 2, true), false}, {member("a", 3, false), false}} {
-		if got := meshLimitWarning(c.store.Read(), test.pool.GetPool()); (got != "") != test.warn {
+		if got := c.planned(applying(test.pool)).Warnings; strings.Contains(fmt.Sprint(got), "meshLimit of 3") != test.warn {
 			t.Errorf("%v: %q", test.pool.GetPool().GetSpec(), got)
 		}
 	}

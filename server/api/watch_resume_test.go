@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // sseReader reads server-sent events, and remembers the last ID as a browser does.
@@ -74,7 +75,7 @@ func TestWatchFollowsItsSelector(t *testing.T) {
 func TestWatchResumesWithWhatItMissed(t *testing.T) {
 	c := newRESTCaller(t)
 	zone := func(name string) {
-		c.commit(object(&provisionrv1.Zone{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.ZoneSpec{Domain: name + ".test"}}))
+		c.commit(state.ObjectOf(&provisionrv1.Zone{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.ZoneSpec{Domain: name + ".test"}}))
 	}
 	zone("kept")
 	zone("old")

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -62,21 +61,4 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 		return nil, err
 	}
 	return s.written(ctx, req.RequestId, command)
-}
-
-// zoneConsequences warns of changes that would break validation or zone transfers.
-func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
-	if signs(before) && !signs(after) {
-		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
-	}
-	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
-		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
-		}
-	}
-}
-
-func signs(z *provisionrv1.Zone) bool {
-	mode := z.GetSpec().GetDnssec()
-	return mode != "" && mode != "off"
 }

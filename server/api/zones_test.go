@@ -33,11 +33,11 @@ func TestZonesHaveTheirRecords(t *testing.T) {
 		c.ok(err)
 		return p.Changes[0]
 	}
-	if change := plan(); change.Action != actionNone {
+	if change := plan(); change.Action != "none" {
 		t.Errorf("as it is: %v", change)
 	}
 	zone.Spec.Records[1].Text = []string{"y"}
-	if change := plan(); change.Action != actionUpdate || len(change.Fields) != 1 {
+	if change := plan(); change.Action != "update" || len(change.Fields) != 1 {
 		t.Errorf("with another record: %v", change)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // Records is the part of the state that the door reads. Missing rows are nil.
@@ -207,7 +208,7 @@ func (d *Door) tokenSession(name string, sum [32]byte) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if claim := token.GetSession().GetClaim(); claim != "" && !Admits(records.User(token.GetUser()), claim) {
+	if claim := token.GetSession().GetClaim(); claim != "" && !state.Admits(records.User(token.GetUser()), claim) {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept the session: user %q no longer lists %q", token.GetUser(), claim).WithHint(renew)
 	}
 	s.restrictTo(token)

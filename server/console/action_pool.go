@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -45,7 +46,7 @@ func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 	if pool.GetSpec().GetScaling() != nil { // The plan of such a pool ignores the size.
 		note = "automatic scaling continues from the new size"
 		if fewer := int(pool.GetSpec().GetSize()) - int(size); fewer > 0 {
-			form.Losses = append(form.Losses, "the pool loses "+count(fewer, "machine")+", with all disks that are not kept")
+			form.Losses = append(form.Losses, "the pool loses "+text.Count(fewer, "machine")+", with all disks that are not kept")
 		}
 	}
 	form.Effects = append(form.Effects, note)
@@ -97,7 +98,7 @@ func proposeResume(ctx context.Context, r *request) (*proposal, error) {
 		return nil, err
 	}
 	form := r.rolloutProposal(provisionrv1.RolloutService_ResumeRollout_FullMethodName, "Resume")
-	left := count(max(0, int(status.GetSize())-int(status.GetDone())), "more machine")
+	left := text.Count(max(0, int(status.GetSize())-int(status.GetDone())), "more machine")
 	form.Effects = []string{
 		fmt.Sprintf("generation %d goes to %s, within the pool's safety limits", status.GetGeneration(), left),
 		fmt.Sprintf("until then the rollout is %s: %s", status.GetState(), status.GetReason()),

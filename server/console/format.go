@@ -27,7 +27,7 @@ func templateFuncs() template.FuncMap {
 		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
 
-		"count":   count,
+		"count":   text.Count,
 		"elapsed": elapsed,
 		"fold":    findings.Fold,
 		"hint":    errs.HintOf,
@@ -99,13 +99,6 @@ func elapsed(start, end *timestamppb.Timestamp) string {
 		return ""
 	}
 	return duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // terminalCodes matches ECMA-48 control sequences, and control characters other than tab and newline.

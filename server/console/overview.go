@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -54,7 +55,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 		cards = append(cards, card)
 	}
 	return &page{
-		view: "overview", Title: "Overview", Subtitle: count(len(machines), "machine") + " in " + count(len(cards), "pool"),
+		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
 		Command: command("get pools"), Refresh: onEvents(""),
 		Data: overviewView{
 			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards),

@@ -8,7 +8,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -59,7 +58,7 @@ func match(snapshot *state.Snapshot, who person, wanted string) (best *provision
 			name, role, disabled := user.GetMetadata().GetName(), state.HighestRole(user), user.GetSpec().GetDisabled()
 			for _, claim := range tier.claims {
 				switch {
-				case !auth.Admits(user, claim):
+				case !state.Admits(user, claim):
 				case disabled && tier.personal:
 					return nil, errs.New(errs.Denied, "cannot sign in as %q: user %s is disabled", who.name, name).WithHint("ask an admin")
 				case !disabled && (wanted == "" || wanted == name) && role > best.GetRole():

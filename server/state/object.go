@@ -186,3 +186,35 @@ func (tx *Tx) rebuildNames() error {
 	}
 	return tx.err
 }
+
+// Object returns a stored object, or nil. Kinds are spelled as in manifests.
+func (s *Snapshot) Object(kind, name string) *provisionrv1.Object {
+	switch kind {
+	case "Pool":
+		return stored(s.Pool(name))
+	case "Zone":
+		return stored(s.WholeZone(name))
+	case "Network":
+		return stored(s.Network(name))
+	case "Provider":
+		return stored(s.Provider(name))
+	case "User":
+		return stored(s.User(name))
+	case "Vpn":
+		return stored(s.Vpn(name))
+	case "VpnPeer":
+		return stored(s.VpnPeer(name))
+	case "Workflow":
+		return stored(s.Workflow(name))
+	}
+	return nil
+}
+
+// stored wraps a row, or returns nil for a nil row.
+func stored[T comparable](row T) *provisionrv1.Object {
+	var none T
+	if row == none {
+		return nil
+	}
+	return ObjectOf(row)
+}

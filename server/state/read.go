@@ -191,3 +191,12 @@ func Architecture(m *provisionrv1.Machine) string {
 		return arch
 	}
 }
+
+// Living reports whether a machine may have an agent.
+func Living(m *provisionrv1.Machine) bool {
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_GONE, provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_LAUNCHING:
+		return false
+	}
+	return true
+}

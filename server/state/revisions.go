@@ -163,3 +163,12 @@ func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = nil, nil, nil, nil
 	return s
 }
+
+// RevisionsOf returns a pool's stored revisions, oldest first. It includes the current one even if the pool predates revisions.
+func (s *Snapshot) RevisionsOf(p *provisionrv1.Pool) []*provisionrv1.Revision {
+	all := slices.Collect(s.Revisions(p.GetMetadata().GetName()))
+	if len(all) == 0 || all[len(all)-1].GetGeneration() != p.GetMetadata().GetGeneration() {
+		all = append(all, s.CurrentRevision(p))
+	}
+	return all
+}

@@ -1,6 +1,11 @@
 package state
 
-import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+import (
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
 
 // HighestRole returns the highest role that a user has, on the whole cluster or on any pool.
 func HighestRole(user *provisionrv1.User) provisionrv1.Role {
@@ -20,4 +25,42 @@ func RoleOnPool(user *provisionrv1.User, pool string) provisionrv1.Role {
 		}
 	}
 	return role
+}
+
+// SignInClaims lists a user's spec.oidc in the form that [Admits] takes.
+func SignInClaims(user *provisionrv1.User) (claims []string) {
+	add := func(kind string, values []string) {
+		for _, value := range values {
+			claims = append(claims, kind+":"+value)
+		}
+	}
+	match := user.GetSpec().GetOidc()
+	add("subject", match.GetSubjects())
+	add("email", match.GetEmails())
+	add("group", match.GetGroups())
+	return claims
+}
+
+// Admits reports whether a user's spec.oidc lists a claim, which is subject:VALUE, email:VALUE or group:VALUE.
+func Admits(user *provisionrv1.User, claim string) bool {
+	match := user.GetSpec().GetOidc()
+	switch kind, value, _ := strings.Cut(claim, ":"); kind {
+	case "subject":
+		return slices.Contains(match.GetSubjects(), value)
+	case "email":
+		return slices.ContainsFunc(match.GetEmails(), func(email string) bool { return lowerASCII(email) == lowerASCII(value) })
+	case "group":
+		return slices.Contains(match.GetGroups(), value)
+	}
+	return false
+}
+
+// lowerASCII avoids Unicode case folding, under which different addresses are equal: the Kelvin sign folds to k.
+func lowerASCII(s string) string {
+	return strings.Map(func(r rune) rune {
+		if 'A' <= r && r <= 'Z' {
+			return r - 'A' + 'a'
+		}
+		return r
+	}, s)
 }

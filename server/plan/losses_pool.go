@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
@@ -51,7 +52,7 @@ func (l *listing) account(was, is *provisionrv1.UserAccount) {
 		l.add("account %s loses the ssh keys that the manifest does not list", name)
 	}
 	if keys := missing(is.GetSshKeys(), was.GetSshKeys(), itself); len(keys) > 0 {
-		l.add("account %s gains %s", name, counted(len(keys), "ssh key"))
+		l.add("account %s gains %s", name, text.Count(len(keys), "ssh key"))
 	}
 	switch {
 	case was.GetAdmin() && !is.GetAdmin():

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -75,7 +76,7 @@ func alreadyAged(snapshot *state.Snapshot, pool *provisionrv1.Pool, now time.Tim
 	if names == nil {
 		return ""
 	}
-	return ", starting now with " + few(names)
+	return ", starting now with " + text.Few(names)
 }
 
 func fleetWarnings(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) (warnings []string) {

@@ -1,15 +1,17 @@
-package api
+package why
 
 import (
 	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -18,11 +20,11 @@ import (
 
 // States of a rollout.
 const (
-	rolloutDone        = "done"
-	rolloutProgressing = "progressing"
-	rolloutWaiting     = "waiting"
-	rolloutPaused      = "paused"
-	rolloutHalted      = "halted"
+	RolloutDone        = "done"
+	RolloutProgressing = "progressing"
+	RolloutWaiting     = "waiting"
+	RolloutPaused      = "paused"
+	RolloutHalted      = "halted"
 )
 
 // States of a machine in a rollout.
@@ -35,7 +37,36 @@ const (
 	machineFailing  = "failing"
 )
 
-// rolloutStatus describes a rollout's progress, what blocks it, and what an operator can do.
+// Rollout describes a rollout's progress, what blocks it, and what an operator can do.
+func Rollout(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) *provisionrv1.RolloutStatus {
+	return rolloutStatus(snapshot, p, rolloutHistories(snapshot), now)
+}
+
+// Rollouts describes the rollout of every pool that is not being deleted.
+func Rollouts(snapshot *state.Snapshot, now time.Time) []*provisionrv1.RolloutStatus {
+	var out []*provisionrv1.RolloutStatus
+	history := rolloutHistories(snapshot)
+	for p := range snapshot.Pools() {
+		if p.GetMetadata().GetDeleted() == nil {
+			out = append(out, rolloutStatus(snapshot, p, history, now))
+		}
+	}
+	return out
+}
+
+// RolloutsOfSecret returns the rollouts that have yet to bring a secret's value to all machines of their pools.
+func RolloutsOfSecret(snapshot *state.Snapshot, name string, now time.Time) (rollouts []*provisionrv1.RolloutStatus) {
+	histories := sync.OnceValue(func() map[string]rolloutHistory { return rolloutHistories(snapshot) })
+	for p := range snapshot.Pools() {
+		current := snapshot.CurrentRevision(p)
+		pending := !current.GetProven() && p.GetMetadata().GetDeleted() == nil
+		if pending && slices.Contains(state.ChangedSecrets(baseline(snapshot, current), current), name) {
+			rollouts = append(rollouts, rolloutStatus(snapshot, p, histories(), now))
+		}
+	}
+	return rollouts
+}
+
 func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[string]rolloutHistory, now time.Time) *provisionrv1.RolloutStatus {
 	name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	present := snapshot.Revision(name, generation)
@@ -146,7 +177,7 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 		return replacement + state.Aged
 	}
 	if waits := s.GetAgent().GetInterrupts(); len(waits) > 0 {
-		return few(waits)
+		return text.Few(waits)
 	}
 	return ""
 }
@@ -197,29 +228,29 @@ func (e *explainer) explain() {
 	case r.GetHalted() != "":
 		e.halted()
 	case r.GetPaused() != "":
-		e.is(rolloutPaused, r.GetPaused(), e.history.paused)
+		e.is(RolloutPaused, r.GetPaused(), e.history.paused)
 		e.Next = nothing
 		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
 	case e.paused != "":
-		e.is(rolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
+		e.is(RolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
 		e.Next = nothing
 		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
 	case whole:
-		e.is(rolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
+		e.is(RolloutDone, fmt.Sprintf("generation %d is proven on all %d machines", e.Generation, e.Size), nil)
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
-		state := rolloutWaiting
+		state := RolloutWaiting
 		if wait.GetSlot() != "" {
-			state = rolloutProgressing // It is part of proving the machine.
+			state = RolloutProgressing // It is part of proving the machine.
 		}
 		e.waits(state, wait)
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS && broken == nil:
-		e.waits(rolloutWaiting, wait)
+		e.waits(RolloutWaiting, wait)
 	case turn != nil:
-		e.is(rolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
+		e.is(RolloutProgressing, fmt.Sprintf("%s has its turn: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
 		e.Next = "once it is proven again, " + e.following(waiting+held)
 		e.remedy("stops further turns from starting", "provisionr rollout pause %s", e.Pool)
 	case broken != nil:
-		e.is(rolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
+		e.is(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
 		e.Next = "the machine is repaired or replaced; then " + e.following(waiting+held)
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
@@ -227,28 +258,28 @@ func (e *explainer) explain() {
 		} else {
 			e.remedy("replaces the machine; its data is lost, except on kept disks", "provisionr machine replace %s", broken.GetMachine())
 		}
-	case awaitsApproval(e.pool, e.RolloutStatus):
-		e.is(rolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, counted(int(e.Done), "machine")), e.provenLast())
+	case AwaitsApproval(e.pool, e.RolloutStatus):
+		e.is(RolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, text.Count(int(e.Done), "machine")), e.provenLast())
 		e.Asks = true
 		e.Next = "nothing until you act"
 		e.remedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
 		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
 	case one != nil:
-		e.is(rolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
+		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
 		e.Next = "once it is proven, " + e.following(waiting+held)
 	case wait != nil:
-		e.waits(rolloutWaiting, wait)
+		e.waits(RolloutWaiting, wait)
 	case waiter != nil:
-		e.is(rolloutProgressing, fmt.Sprintf("%s waits for its turn: %s", waiter.GetMachine(), waiter.GetReason()), nil)
+		e.is(RolloutProgressing, fmt.Sprintf("%s waits for its turn: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "it gets one as soon as the pool's safety, checks and windows allow"
 	default:
-		e.is(rolloutProgressing, fmt.Sprintf("%d of %d machines have generation %d", e.Done, e.Size, e.Generation), nil)
+		e.is(RolloutProgressing, fmt.Sprintf("%d of %d machines have generation %d", e.Done, e.Size, e.Generation), nil)
 		e.Next = "the next machine follows in a moment"
 	}
 }
 
-// awaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
-func awaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
+// AwaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
+func AwaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 	unapproved := p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation
 	underWay := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
 		return m.GetWanted() == r.Generation && m.GetState() != machineProven
@@ -289,7 +320,7 @@ func (e *explainer) following(n int) string {
 
 // halted explains a halted rollout.
 func (e *explainer) halted() {
-	e.is(rolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
+	e.is(RolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
 	e.Next = nothing
 	var others []string
 	for _, m := range e.Machines {
@@ -298,7 +329,7 @@ func (e *explainer) halted() {
 		}
 	}
 	if others != nil {
-		e.Next = "nothing until you act: " + few(others) + " will stay unchanged"
+		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
 	if e.Proven != 0 && e.Proven != e.Generation && e.GetUndo().GetTo() != e.Proven {
 		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.Proven), "provisionr rollout undo %s", e.Pool)
@@ -308,11 +339,4 @@ func (e *explainer) halted() {
 	if e.broken != nil {
 		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
 	}
-}
-
-func counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

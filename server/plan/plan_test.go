@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // TestPlanAfterCompletion plans a network that its provider has completed: what the user wrote is what counts.
@@ -24,12 +25,8 @@ func TestPlanAfterCompletion(t *testing.T) {
 		after *provisionrv1.Network
 		want  int
 	}{"the same": {mine, 0}, "a value of the user's own": {own, 1}} {
-		if got := changedFields(object(full), object(test.after)); len(got) != test.want {
+		if got := changedFields(state.ObjectOf(full), state.ObjectOf(test.after)); len(got) != test.want {
 			t.Errorf("%s: %v", name, got)
 		}
-	}
-	claimed := withoutOutputFields([]*provisionrv1.Object{object(full)})[0].GetNetwork()
-	if claimed.GetWritten() != nil {
-		t.Error("a request may say what was written before")
 	}
 }

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"context"
@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/firewall"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
-	"google.golang.org/protobuf/proto"
 )
 
 // neighbours finds what the changes of one request do through other objects: to the pools that refer to a changed pool, live in a
@@ -37,13 +37,13 @@ type use struct {
 	follows, loses string
 }
 
-func newNeighbours(ctx context.Context, before, after *state.Snapshot) *neighbours {
+func newNeighbours(ctx context.Context, r Request) *neighbours {
 	return &neighbours{
-		before: before, after: after, compared: map[string]bool{},
-		sees: func(pool string) bool { return auth.Sees(ctx, pool) }, gone: func() bool { return ctx.Err() != nil },
+		before: r.Before, after: r.After, compared: map[string]bool{},
+		sees: r.Sees, gone: func() bool { return ctx.Err() != nil },
 		uses: sync.OnceValue(func() map[firewall.Source][]use {
 			all := map[firewall.Source][]use{}
-			for p := range after.Pools() {
+			for p := range r.After.Pools() {
 				addUses(all, p)
 			}
 			return all

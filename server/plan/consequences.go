@@ -1,6 +1,7 @@
-package api
+package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -46,7 +47,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			created++
 		case outdated != "":
 			line("replace", index)
-			lost.add("machine %s-%d is replaced, with %s: %s", name, index, disksOf(m), outdated)
+			lost.add("machine %s-%d is replaced, with %s: %s", name, index, DisksOf(m), outdated)
 			replaced++
 		case respecified:
 			line("converge", index)
@@ -104,7 +105,7 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 
 func deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), disksOf(m)))
+	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), DisksOf(m)))
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.
@@ -136,10 +137,31 @@ func countUnkeptDisks(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Mac
 	return n
 }
 
-// disksOf describes the disks that are deleted with a machine.
-func disksOf(m *provisionrv1.Machine) string {
+// DisksOf describes the disks that are deleted with a machine.
+func DisksOf(m *provisionrv1.Machine) string {
 	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
 		return "all but its kept disks"
 	}
 	return "its disks"
+}
+
+// meshLimitWarning warns if a pool grows a VPN without relays beyond its mesh limit.
+func meshLimitWarning(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
+	name := pool.GetSpec().GetVpn().GetName()
+	vpn := snapshot.Vpn(name)
+	if vpn == nil {
+		return ""
+	}
+	relay, machines := pool.GetSpec().GetVpn().GetRelay(), pool.GetSpec().GetSize()
+	for other := range snapshot.Pools() {
+		if other.GetMetadata().GetName() != pool.GetMetadata().GetName() && other.GetSpec().GetVpn().GetName() == name {
+			machines += other.GetSpec().GetSize()
+			relay = relay || other.GetSpec().GetVpn().GetRelay()
+		}
+	}
+	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
+	if relay || machines <= limit {
+		return ""
+	}
+	return fmt.Sprintf("vpn %s would have %d machines, more than its meshLimit of %d, and no relay: each new machine reconfigures all others. Set vpn: {name: %s, relay: true} on a pool that all machines can reach", name, machines, limit, name)
 }

@@ -1,11 +1,13 @@
-package api
+package plan
 
 import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/reach"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // compare adds what an existing pool's firewall starts and stops admitting to the losses of the first change that touches it.
@@ -44,7 +46,7 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	}
 	say("%s is opened to %s", oldIn, newIn)
 	say("%s is no longer open to %s", newIn, oldIn)
-	if hasGroup(n.before, was) {
+	if HasGroup(n.before, was) {
 		for _, kept := range missing(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), itself) {
 			lost.add("the cloud may no longer keep out %s", kept)
 		}
@@ -78,4 +80,10 @@ func (n *neighbours) sourceName(s firewall.Source) string {
 		return "a pool that you cannot see"
 	}
 	return s.String()
+}
+
+// HasGroup reports whether a cloud's firewall is in front of a pool's machines.
+func HasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
+	at := s.Provider(state.ProviderName(pool))
+	return spec.Cloud(spec.ProviderKind(at)) || at.GetSpec().GetSim() != nil
 }

@@ -1,4 +1,4 @@
-package api
+package plan
 
 import (
 	"fmt"
@@ -6,7 +6,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -172,8 +171,8 @@ func (l *listing) rights(verb, can string, has, lacks *provisionrv1.User) {
 			l.add("user %s %s the role %s on pool %s", name, verb, state.RoleName(g.GetRole()), g.GetPool())
 		}
 	}
-	for _, claim := range auth.Claims(has) {
-		if !auth.Admits(lacks, claim) {
+	for _, claim := range state.SignInClaims(has) {
+		if !state.Admits(lacks, claim) {
 			l.add("%q %s sign in as user %s", claim, can, name)
 		}
 	}

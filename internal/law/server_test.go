@@ -1,0 +1,36 @@
+package law
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestPure checks that the packages which decide and explain have no I/O, clock or randomness, and stand only on state and each other.
+func TestPure(t *testing.T) {
+	pure := []string{"server/poolview", "server/change", "server/reach", "server/plan", "server/why"}
+	given := append([]string{"server/state", "server/dnszone"}, pure...)
+	impure := regexp.MustCompile(`"(os|os/\w+|net/http|syscall|log/slog|(crypto|math)/rand.*|google.golang.org/grpc.*)"|net\.(Dial|Listen|Lookup)|time\.(Now|Since|Until|Sleep)\(|timestamppb\.Now\(`)
+	for _, p := range packages(t) {
+		if !slices.Contains(pure, strings.TrimPrefix(p.ImportPath, module)) {
+			continue
+		}
+		for _, imported := range p.Imports {
+			if below(imported, "server") && !slices.Contains(given, strings.TrimPrefix(imported, module)) {
+				t.Errorf("%s imports %s, which is not pure", p.ImportPath, imported)
+			}
+		}
+		for _, name := range p.GoFiles {
+			source, err := os.ReadFile(filepath.Join(p.Dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if found := impure.Find(source); found != nil {
+				t.Errorf("%s/%s uses %s", p.ImportPath, name, found)
+			}
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Sample is the machines of a pool that predict what a change interrupts.
+type Sample struct {
+	// Ask holds the plans that the caller completes with the machines' answers.
+	Ask []*provisionrv1.MachinePlan
+
+	pool *provisionrv1.Pool
+	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
+	order    []string
+	machines map[string][]string
+	// asked counts the answers, and others the machines outside the sample. unknown lists those that could not answer, and why is the first
+	// reason.
+	asked, others int
+	unknown       []string
+	why           string
+}
+
+// Sample picks at most limit machines for a caller with a role, or returns nil if the change reconfigures no pool. connected holds the
+// machines whose agents have a session.
+func (r Request) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected map[string]bool, limit int) *Sample {
+	if c.Kind != "Pool" || c.Action != Update || !reconfigured(r.Before, r.After, c.Name) {
+		return nil
+	}
+	e := &Sample{pool: r.After.Pool(c.Name), machines: map[string][]string{}}
+	for _, p := range Machines(r.After, e.pool) {
+		switch status := r.After.Machine(p.Id).GetStatus(); {
+		case p.Error != "" || status.GetPhase() != provisionrv1.Phase_PHASE_READY:
+			// It will be replaced, or is not in service.
+		case role < provisionrv1.Role_ROLE_OPERATOR:
+			e.silent(p.Machine, "previewing a manifest on machines requires the operator role")
+		case !connected[p.Id]:
+			e.silent(p.Machine, "the agent is not connected")
+		case !status.GetAgent().GetTakesTurns():
+			e.silent(p.Machine, "the agent is from an older release and restarts services without waiting for a turn")
+		case len(e.Ask) == limit:
+			e.others++
+		default:
+			e.Ask = append(e.Ask, p)
+		}
+	}
+	return e
+}
+
+func (e *Sample) silent(machine, why string) {
+	if e.unknown = append(e.unknown, machine); e.why == "" {
+		e.why = why
+	}
+}
+
+func (e *Sample) add(p *provisionrv1.MachinePlan) {
+	if p.GetError() != "" {
+		e.silent(p.GetMachine(), p.GetError())
+		return
+	}
+	e.asked++
+	for _, r := range p.GetResources() {
+		what := r.GetInterrupts()
+		if what == "" || slices.Contains(e.machines[what], p.GetMachine()) {
+			continue
+		}
+		if e.machines[what] == nil {
+			e.order = append(e.order, what)
+		}
+		e.machines[what] = append(e.machines[what], p.GetMachine())
+	}
+}
+
+// Interrupts describes each interruption. Call it once, when the machines have answered. turns are the durations of earlier turns.
+func (e *Sample) Interrupts(turns []time.Duration) []string {
+	for _, p := range e.Ask {
+		e.add(p)
+	}
+	var out []string
+	for i, what := range e.order {
+		if i == text.MaxNamed {
+			out = append(out, fmt.Sprintf("and %d more", len(e.order)-i))
+			break
+		}
+		out = append(out, what+e.where(len(e.machines[what]), turns))
+	}
+	if len(e.order) == 0 && e.asked > 0 {
+		out = append(out, fmt.Sprintf("nothing on %s", text.Count(e.asked, "machine")))
+	}
+	if len(e.unknown) > 0 {
+		out = append(out, fmt.Sprintf("unknown for %s: %s", text.Few(e.unknown), e.why))
+	}
+	return out
+}
+
+// where describes how many machines are affected, how many at a time, and the estimated duration.
+func (e *Sample) where(n int, turns []time.Duration) string {
+	line := ", on " + text.Count(n, "machine")
+	if e.others > 0 {
+		line = fmt.Sprintf(", on %d of %d sampled machines (%d in total)", n, e.asked, e.asked+e.others+len(e.unknown))
+		n = n * (e.asked + e.others) / e.asked
+	}
+	if n == 1 {
+		return line
+	}
+	together := min(n, max(1, state.MaxUnavailable(e.pool)))
+	line += map[bool]string{true: ", one at a time", false: fmt.Sprintf(", %d at a time", together)}[together == 1]
+	if r := e.pool.GetRollout(); r.GetSettled() != e.pool.GetMetadata().GetGeneration() {
+		line += fmt.Sprintf(", in %d waves", change.Waves(e.pool.GetSpec().GetRollout(), int(state.Members(e.pool))))
+	}
+	if len(turns) > 0 {
+		turns = slices.Sorted(slices.Values(turns))
+		took := turns[len(turns)/2] * time.Duration((n+together-1)/together)
+		line += fmt.Sprintf(", about %s", max(took.Round(time.Second), time.Second))
+	}
+	return line
+}

@@ -1,0 +1,55 @@
+package plan
+
+import (
+	"fmt"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// maxMissing limits the machines that are listed although they do not exist yet.
+const maxMissing = 100
+
+// Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.
+func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.MachinePlan {
+	name := pool.GetMetadata().GetName()
+	var out []*provisionrv1.MachinePlan
+	have := map[uint32]bool{}
+	for m := range after.MachinesOf(name) {
+		p := &provisionrv1.MachinePlan{Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName()}
+		switch m.GetStatus().GetPhase() {
+		case provisionrv1.Phase_PHASE_GONE:
+			continue
+		case provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DRAINING:
+			p.Error = "it is being deleted"
+		}
+		have[m.GetSpec().GetIndex()] = true
+		switch why := state.Outdated(pool, m); {
+		case p.Error != "":
+		case !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil:
+			p.Error = "it would be deleted"
+		case why != "":
+			p.Error = "it would be replaced: " + why
+		case !state.Living(m):
+			p.Error = "it has not been launched yet"
+		}
+		out = append(out, p)
+	}
+	missing := 0
+	for index := range state.FinalNumbers(pool) {
+		switch {
+		case have[index]:
+		case missing < maxMissing:
+			missing++
+			out = append(out, &provisionrv1.MachinePlan{
+				Machine: fmt.Sprintf("%s-%d", name, index), Error: "it does not exist yet: it would be created",
+			})
+		default:
+			missing++
+		}
+	}
+	if missing > maxMissing {
+		out[len(out)-1].Error += fmt.Sprintf(", along with %d more in the pool", missing-maxMissing)
+	}
+	return out
+}

@@ -1,0 +1,97 @@
+package plan
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Actions of a change.
+const (
+	Create = "create"
+	Update = "update"
+	Delete = "delete"
+	None   = "none"
+)
+
+// Request is all that a plan depends on. Every field is required.
+type Request struct {
+	// Before and After are the state without and with the request.
+	Before, After *state.Snapshot
+	Now           time.Time
+	// Sees reports whether the caller may know of a pool.
+	Sees func(pool string) bool
+}
+
+// Applying describes the effect of applying the objects, with one change for each. It fails only if ctx ends.
+func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) ([]*provisionrv1.Change, error) {
+	snapshot, after := r.Before, r.After
+	var changes []*provisionrv1.Change
+	others := newNeighbours(ctx, r)
+	for _, o := range objects {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		c := &provisionrv1.Change{Action: Update, Kind: spec.KindOf(o), Name: spec.Name(o)}
+		changes = append(changes, c)
+		before := snapshot.Object(c.Kind, c.Name)
+		c.Fields = changedFields(before, o)
+		if p := before.GetPool(); p != nil {
+			now, then := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
+			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, now, then), settingsFields(snapshot, after, now, then))
+			c.Warnings = keptSecrets(after, then)
+		}
+		switch {
+		case before == nil:
+			c.Action = Create
+		case len(c.Fields) == 0 && !others.catchUpWith(c):
+			c.Action = None
+			continue
+		}
+		turnover := false
+		if p := o.GetPool(); p != nil {
+			turnover = consequences(snapshot, after, before.GetPool(), p, c)
+			fleetConsequences(snapshot, before.GetPool(), p, c, r.Now)
+		}
+		if z := o.GetZone(); z != nil {
+			zoneConsequences(snapshot, before.GetZone(), z, c)
+		}
+		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
+		others.describe(c, turnover)
+	}
+	return changes, nil
+}
+
+// changedFields lists the user's changes, ignoring the values that a provider added.
+func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
+	if n := before.GetNetwork(); n.GetWritten() != nil {
+		n = proto.CloneOf(n)
+		n.Spec = n.GetWritten()
+		before = state.ObjectOf(n)
+	}
+	return spec.Diff(before, after)
+}
+
+// zoneConsequences warns of changes that would break validation or zone transfers.
+func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
+	if signs(before) && !signs(after) {
+		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
+	}
+	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
+		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
+		}
+	}
+}
+
+func signs(z *provisionrv1.Zone) bool {
+	mode := z.GetSpec().GetDnssec()
+	return mode != "" && mode != "off"
+}

@@ -1,0 +1,110 @@
+package why
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// rolloutHistory summarizes the events of a pool's rollout.
+type rolloutHistory struct {
+	paused, halted *timestamppb.Timestamp
+	// turns holds the durations of the latest turns.
+	turns []time.Duration
+}
+
+// maxTurns bounds the turns that are remembered of a pool.
+const maxTurns = 100
+
+// Turns returns the durations of the latest turns, by pool.
+func Turns(snapshot *state.Snapshot) map[string][]time.Duration {
+	turns := map[string][]time.Duration{}
+	for pool, history := range rolloutHistories(snapshot) {
+		turns[pool] = history.turns
+	}
+	return turns
+}
+
+// rolloutHistories summarizes the events by pool. Cluster-wide events have the empty name.
+func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
+	out, begun := map[string]rolloutHistory{}, map[string]time.Time{}
+	for e := range snapshot.Events(0) {
+		t := out[e.GetPool()]
+		switch e.GetReason() {
+		case "RolloutPaused":
+			t.paused = e.GetTime()
+		case "RolloutHalted":
+			t.halted = e.GetTime()
+		case "ResourceFailed":
+			delete(begun, e.GetMachine()) // A failed turn does not predict the duration of the next.
+			continue
+		case "TurnBegun":
+			begun[e.GetMachine()] = e.GetTime().AsTime()
+			continue
+		case "TurnEnded":
+			at, ok := begun[e.GetMachine()]
+			if !ok {
+				continue
+			}
+			delete(begun, e.GetMachine())
+			t.turns = append(t.turns[max(0, len(t.turns)-maxTurns+1):len(t.turns):len(t.turns)], e.GetTime().AsTime().Sub(at))
+		default:
+			continue
+		}
+		out[e.GetPool()] = t
+	}
+	return out
+}
+
+// Revisions describes the stored generations of a pool, newest first.
+func Revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.RevisionInfo {
+	have := map[uint64]uint32{}
+	for m := range snapshot.MachinesOf(p.GetMetadata().GetName()) {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			have[state.Wanted(p, m)]++
+		}
+	}
+	var out []*provisionrv1.RevisionInfo
+	all := snapshot.RevisionsOf(p)
+	for i, r := range all {
+		info := &provisionrv1.RevisionInfo{
+			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
+			Undo: r.GetUndo(),
+		}
+		if i > 0 {
+			info.Changes = changesBetween(all[i-1], r)
+		}
+		for _, earlier := range slices.Backward(all[:i]) {
+			if state.SameButForSize(earlier, r) {
+				info.As = earlier.GetGeneration()
+				break
+			}
+		}
+		out = append(out, info)
+	}
+	slices.Reverse(out)
+	return out
+}
+
+// changesBetween names the top-level spec fields and the secrets that differ between two revisions.
+func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
+	was, is := from.GetSpec().ProtoReflect(), to.GetSpec().ProtoReflect()
+	fields := is.Descriptor().Fields()
+	for i := range fields.Len() {
+		if f := fields.Get(i); was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f)) {
+			changes = append(changes, f.JSONName())
+		}
+	}
+	for _, name := range state.ChangedSecrets(from, to) {
+		changes = append(changes, "secret "+name)
+	}
+	if !proto.Equal(from.GetNetwork(), to.GetNetwork()) {
+		changes = append(changes, "network settings")
+	}
+	return changes
+}
