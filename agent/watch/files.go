@@ -25,6 +25,8 @@ const (
 	maxDirs = 2048
 	// maxRounds bounds the attempts to place watches while directories keep changing. After that, events count as lost.
 	maxRounds = 32
+	// readSize has room for thirty events with the longest names.
+	readSize = 8 << 10
 )
 
 // files watches each path through its directory, because a watch on a file ends when the file is replaced, and a missing file cannot
@@ -84,7 +86,7 @@ func (f *files) run(ctx context.Context, t sink) error {
 		_ = notify.Close()
 	}()
 	t.lost() // earlier events were missed
-	buf := make([]byte, readSize/4)
+	buf := make([]byte, readSize)
 	for {
 		n, err := notify.Read(buf)
 		if err != nil {

@@ -13,8 +13,6 @@ import (
 const (
 	firstRetry = time.Second
 	lastRetry  = time.Minute
-	// readSize is a source's buffer size: twice the largest multicast message in netlink(7).
-	readSize = 32 << 10
 )
 
 // Config of a Watcher.

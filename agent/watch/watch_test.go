@@ -355,6 +355,7 @@ func FuzzTable(f *testing.F) {
 	f.Add(uint16(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_NEWRULE), []byte{1, 0, 0, 0, 9, 0, 1, 0, 'o', 'u', 'r', 's', 0, 0, 0, 0})
 	f.Add(uint16(unix.NFNL_SUBSYS_NFTABLES<<8), []byte{1, 0, 0, 0, 3, 0, 1, 0})
 	f.Fuzz(func(t *testing.T, kind uint16, body []byte) {
+		body = body[:len(body)&^3] // the kernel pads its messages
 		if name := tableOf(kind, body); name != "" && !strings.Contains(name, "/") {
 			t.Errorf("%q", name)
 		}

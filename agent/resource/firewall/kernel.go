@@ -1,25 +1,27 @@
 package firewall
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
-	"hash"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/netlink"
+	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 )
 
 // Messages and attributes of linux/netfilter/nf_tables.h. The fingerprint covers only attributes that affect behaviour, and not
-// handles, positions, counters or those that later kernels add.
+// handles, positions, counters or those that later kernels add. It is stored on machines, so its form must not change.
+//
+// Attributes are hashed undecoded. github.com/google/nftables silently drops the expressions that it does not know, which would hide a
+// change to a rule.
 const (
 	getTable   = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETTABLE
 	getChain   = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETCHAIN
@@ -27,9 +29,6 @@ const (
 	getSet     = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETSET
 	getSetElem = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETSETELEM
 	getObject  = unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_GETOBJ
-
-	// sizeofNfgenmsg is struct nfgenmsg: family, version, resource.
-	sizeofNfgenmsg = 4
 
 	// attrTable is the table's name in all of them, attrName that of a set or object.
 	attrTable = 1
@@ -73,32 +72,25 @@ func readKernelTable() (*loaded, error) {
 }
 
 func snapshot() (*loaded, error) {
-	c, err := netlink.Dial(unix.NETLINK_NETFILTER)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
 	l := &loaded{members: make(map[string][]netip.Addr)}
-	d := digest{hash: sha256.New()}
+	digest := sha256.New()
 	for _, kind := range []uint16{getTable, getChain, getSet, getRule} {
-		objects, err := list(c, kind, netlink.String(attrTable, table))
+		objects, err := list(kind)
 		if err != nil {
 			return nil, err
 		}
 		if kind == getTable && len(objects) == 0 {
 			return nil, nil
 		}
-		for i := range objects {
-			o := &objects[i]
-			d.number(kind, ':')
+		for _, o := range objects {
+			fmt.Fprintf(digest, "%d:", kind)
 			for _, a := range meaningful[kind] {
-				d.number(a, '=')
-				d.bytes(o[a])
+				fmt.Fprintf(digest, "%d=%x;", a, o[a])
 			}
 			if kind != getSet {
 				continue
 			}
-			elements, err := elements(c, o[attrName])
+			elements, err := elements(o[attrName])
 			if err != nil {
 				return nil, err
 			}
@@ -109,66 +101,49 @@ func snapshot() (*loaded, error) {
 				continue
 			}
 			for _, e := range elements {
-				d.text = append(d.text, "e="...)
-				d.bytes([]byte(e))
+				fmt.Fprintf(digest, "e=%x;", e)
 			}
 		}
 	}
-	l.fingerprint = d.sum()
+	l.fingerprint = hex.EncodeToString(digest.Sum(nil))
 	return l, nil
 }
 
-// digest hashes a listing in text form, one value at a time.
-type digest struct {
-	hash hash.Hash
-	text []byte
+// object holds netlink attributes by their type, without its flags.
+type object map[uint16][]byte
+
+func decode(b []byte) (object, error) {
+	attributes, err := nl.ParseRouteAttr(b)
+	o := make(object, len(attributes))
+	for _, a := range attributes {
+		o[a.Attr.Type&nl.NLA_TYPE_MASK] = a.Value
+	}
+	return o, err
 }
 
-func (d *digest) number(n uint16, end byte) {
-	d.text = append(strconv.AppendUint(d.text, uint64(n), 10), end)
-}
+func (o object) text(attribute uint16) string { return unix.ByteSliceToString(o[attribute]) }
 
-// bytes adds a value in hexadecimal digits.
-func (d *digest) bytes(b []byte) {
-	d.text = append(hex.AppendEncode(d.text, b), ';')
-	d.hash.Write(d.text)
-	d.text = d.text[:0]
-}
-
-func (d *digest) sum() string {
-	d.hash.Write(d.text)
-	return hex.EncodeToString(d.hash.Sum(nil))
-}
-
-// maxAttribute is the highest attribute number that this package reads.
-const maxAttribute = 10
-
-// object holds the netlink attributes of one item in our table.
-type object [maxAttribute + 1][]byte
-
-func (o *object) text(attribute uint16) string { return string(bytes.TrimRight(o[attribute], "\x00")) }
-
-// list returns the objects of a kind that are in our table, in the kernel's order.
-func list(c *netlink.Conn, kind uint16, filter []byte) ([]object, error) {
-	messages, err := c.List(kind, append([]byte{unix.NFPROTO_INET, 0, 0, 0}, filter...))
-	if err != nil {
+// list returns the objects of a kind that are in our table, in the kernel's order. Those of other tables are not looked into.
+func list(kind uint16, filters ...*nl.RtAttr) ([]object, error) {
+	messages, err := rtnl.Dump(func() ([][]byte, error) {
+		request := nl.NewNetlinkRequest(int(kind), unix.NLM_F_DUMP)
+		request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.NFPROTO_INET})
+		request.AddData(nl.NewRtAttr(attrTable, nl.ZeroTerminated(table)))
+		for _, filter := range filters {
+			request.AddData(filter)
+		}
+		return request.Execute(unix.NETLINK_NETFILTER, 0)
+	})
+	if err != nil && !errors.Is(err, unix.ENOENT) { // ENOENT: the table or set is missing
 		return nil, err
 	}
-	objects := make([]object, 0, len(messages))
+	var objects []object
 	for _, m := range messages {
-		if len(m.Body) < sizeofNfgenmsg {
-			continue
-		}
-		var o object
-		err := netlink.Each(m.Body[sizeofNfgenmsg:], func(kind uint16, value []byte) {
-			if kind <= maxAttribute {
-				o[kind] = value
-			}
-		})
+		o, err := decode(m[min(nl.SizeofNfgenmsg, len(m)):])
 		if err != nil {
 			return nil, err
 		}
-		if string(bytes.TrimRight(o[attrTable], "\x00")) == table {
+		if o.text(attrTable) == table {
 			objects = append(objects, o)
 		}
 	}
@@ -176,16 +151,19 @@ func list(c *netlink.Conn, kind uint16, filter []byte) ([]object, error) {
 }
 
 // elements returns the encoded elements of a set, sorted: a hash table lists them in any order.
-func elements(c *netlink.Conn, set []byte) ([]string, error) {
-	parts, err := list(c, getSetElem, slices.Concat(netlink.String(attrTable, table), netlink.Attribute(attrName, set)))
+func elements(set []byte) ([]string, error) {
+	parts, err := list(getSetElem, nl.NewRtAttr(attrName, set))
 	if err != nil {
 		return nil, err
 	}
 	var all []string
 	for _, p := range parts {
-		err := netlink.Each(p[attrElems], func(_ uint16, element []byte) { all = append(all, string(element)) })
+		elements, err := nl.ParseRouteAttr(p[attrElems])
 		if err != nil {
 			return nil, err
+		}
+		for _, e := range elements {
+			all = append(all, string(e.Value))
 		}
 	}
 	slices.Sort(all)
@@ -196,11 +174,11 @@ func elements(c *netlink.Conn, set []byte) ([]string, error) {
 func addresses(elements []string) ([]netip.Addr, error) {
 	var all []netip.Addr
 	for _, e := range elements {
-		o, err := netlink.Parse([]byte(e))
+		o, err := decode([]byte(e))
 		if err != nil {
 			return nil, err
 		}
-		key, err := netlink.Parse(o[attrKey])
+		key, err := decode(o[attrKey])
 		if err != nil {
 			return nil, err
 		}
@@ -221,18 +199,13 @@ type Counter struct {
 
 // Counters returns the counters of our table sorted by name, or none if the table is missing.
 func Counters(*host.Host) ([]Counter, error) {
-	c, err := netlink.Dial(unix.NETLINK_NETFILTER)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the firewall's counters: %w", err)
-	}
-	defer c.Close()
-	objects, err := list(c, getObject, netlink.String(attrTable, table))
+	objects, err := list(getObject)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the firewall's counters: %w", err)
 	}
 	var all []Counter
 	for _, o := range objects {
-		data, err := netlink.Parse(o[attrObjectData])
+		data, err := decode(o[attrObjectData])
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the firewall's counters: %w", err)
 		}

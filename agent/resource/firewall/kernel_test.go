@@ -41,6 +41,7 @@ func TestKernel(t *testing.T) {
 		"dormant": "add table inet provisionr { flags dormant; }",
 		"flushed": "flush chain inet provisionr input",
 		"chain":   "add chain inet provisionr other",
+		"unusual": "add rule inet provisionr input rt ip nexthop 10.0.0.1 accept",
 	} {
 		run(spoil)
 		settle(t, f, "changed from outside")
@@ -70,6 +71,22 @@ func TestKernel(t *testing.T) {
 	settle(t, New(off, &h)[0].(*firewall), "exists, wanted absent")
 	if now, err := readKernelTable(); now != nil || err != nil {
 		t.Errorf("the table stayed: %v, %v", now, err)
+	}
+}
+
+// Machines have the fingerprint on disk. With another, an upgraded agent would report drift and load the table again.
+func TestFingerprintKeepsItsForm(t *testing.T) {
+	if !hosttest.InNamespace(t) {
+		return
+	}
+	const rules = "add table inet provisionr; add chain inet provisionr c; add rule inet provisionr c accept comment x;" +
+		"add set inet provisionr s { type inet_service; elements = { 22, 80 }; }"
+	if out, err := exec.Command("nft", rules).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	const want = "f56aafa5aa9eadcdb2084b79db3be97595f5e650ec2da8e3e1f4ecb00683de11"
+	if now, err := readKernelTable(); err != nil || now.fingerprint != want {
+		t.Errorf("got %v, %v, want %s", now, err, want)
 	}
 }
 

@@ -193,29 +193,29 @@ func (c change) undo(now live) [][]string {
 }
 
 // apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable.
-func (c change) apply(conn *rtnl.Conn, link int) error {
+func (c change) apply(link int) error {
 	for _, r := range c.oldRoutes {
-		if err := conn.DeleteRoute(r.on(link)); err != nil {
+		if err := rtnl.DeleteRoute(r.on(link)); err != nil {
 			return err
 		}
 	}
 	for _, a := range c.oldAddresses {
-		if err := conn.DeleteAddress(rtnl.Address{Link: link, Prefix: a}); err != nil {
+		if err := rtnl.DeleteAddress(rtnl.Address{Link: link, Prefix: a}); err != nil {
 			return err
 		}
 	}
 	if c.mtu != 0 {
-		if err := conn.SetMTU(link, c.mtu); err != nil {
+		if err := rtnl.SetMTU(link, c.mtu); err != nil {
 			return err
 		}
 	}
 	for _, a := range c.newAddresses {
-		if err := conn.AddAddress(rtnl.Address{Link: link, Prefix: a}); err != nil {
+		if err := rtnl.AddAddress(rtnl.Address{Link: link, Prefix: a}); err != nil {
 			return err
 		}
 	}
 	for _, r := range c.newRoutes {
-		if err := conn.AddRoute(r.on(link)); err != nil {
+		if err := rtnl.AddRoute(r.on(link)); err != nil {
 			return errs.New(errs.Conflict, "%w", err).WithHint("check that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
 		}
 	}

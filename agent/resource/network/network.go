@@ -77,16 +77,11 @@ func (n *network) readSituation() (*situation, error) {
 
 // primaryLink finds the interface that has the machine's address, or the one that was changed before.
 func primaryLink(address, name string) (live, error) {
-	c, err := rtnl.Dial()
+	links, err := rtnl.Links()
 	if err != nil {
 		return live{}, err
 	}
-	defer c.Close()
-	links, err := c.Links()
-	if err != nil {
-		return live{}, err
-	}
-	addresses, err := c.Addresses()
+	addresses, err := rtnl.Addresses()
 	if err != nil {
 		return live{}, err
 	}
@@ -101,7 +96,7 @@ func primaryLink(address, name string) (live, error) {
 			now.addresses = append(now.addresses, a.Prefix)
 		}
 	}
-	now.routes, err = c.Routes()
+	now.routes, err = rtnl.Routes()
 	return now, err
 }
 
@@ -211,11 +206,6 @@ func (s *situation) noteDuring(want config) note {
 
 // Apply implements converge.Resource.
 func (n *network) Apply(context.Context) error {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
 	s, err := n.readSituation()
 	if err != nil {
 		return err
@@ -223,7 +213,7 @@ func (n *network) Apply(context.Context) error {
 	if err := writeNote(n.host, s.noteDuring(n.want)); err != nil {
 		return err
 	}
-	if err := s.change.apply(c, s.now.link.Index); err != nil {
+	if err := s.change.apply(s.now.link.Index); err != nil {
 		return err
 	}
 	if s.stray() {

@@ -1,13 +1,15 @@
 package vpn
 
 import (
-	"crypto/ecdh"
-	"encoding/base64"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.zx2c4.com/wireguard/wgctrl"
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 )
@@ -19,97 +21,83 @@ const (
 	stale = 3 * time.Minute
 	// shownKey is the length of an abbreviated public key.
 	shownKey = 8
+	// deviceTimeout bounds a request to WireGuard.
+	deviceTimeout = 10 * time.Second
 )
 
-// device is the WireGuard side of an interface.
-type device struct {
-	private [keySize]byte
-	port    int
-	peers   []devicePeer
-}
+// asking holds a token while a request runs. wgctrl cannot be interrupted, so a request to a frozen user-space process is abandoned. It
+// ends when that process answers or exits, and until then no other starts.
+var asking = make(chan struct{}, 1)
 
-type devicePeer struct {
-	key [keySize]byte
-	// endpoint is the zero value where none is known.
-	endpoint  netip.AddrPort
-	allowed   []netip.Prefix
-	keepalive time.Duration
-	// handshake is the time of the last handshake, or zero.
-	handshake time.Time
-}
-
-// deviceChange is what to configure; nil and zero values change nothing.
-type deviceChange struct {
-	private *[keySize]byte
-	port    *int
-	peers   []peerChange
-}
-
-// peerChange adds, changes or removes a peer.
-type peerChange struct {
-	key [keySize]byte
-	// update changes a peer only if it still exists.
-	remove, update bool
-	endpoint       netip.AddrPort
-	keepalive      *time.Duration
-	// replace clears the peer's ranges before adding allowed.
-	replace bool
-	allowed []netip.Prefix
-}
-
-// readDevice returns the WireGuard settings of an interface, from the kernel or the user-space process.
-func readDevice(link rtnl.Link) (*device, error) {
-	read := readKernel
-	if link.Kind == userspaceKind {
-		read = readUserspace
+// ask runs a request to the kernel's WireGuard or the user-space process, whichever has the interface.
+func ask(timeout time.Duration, request func(*wgctrl.Client) (*wgtypes.Device, error)) (*wgtypes.Device, error) {
+	late, silent := time.After(timeout), fmt.Errorf("no answer within %s", timeout)
+	select {
+	case asking <- struct{}{}:
+	case <-late:
+		return nil, silent
 	}
-	d, err := read(link.Name)
+	var d *wgtypes.Device
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-asking }()
+		c, err := wgctrl.New()
+		if err == nil {
+			defer c.Close()
+			d, err = request(c)
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return d, err
+	case <-late:
+		return nil, silent
+	}
+}
+
+func readDevice() (*wgtypes.Device, error) {
+	d, err := ask(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return c.Device(Link) })
 	if err != nil {
-		return nil, fmt.Errorf("cannot ask WireGuard for %s: %w", link.Name, err)
-	}
-	for i := range d.peers {
-		slices.SortFunc(d.peers[i].allowed, netip.Prefix.Compare)
+		return nil, fmt.Errorf("cannot ask WireGuard for %s: %w", Link, err)
 	}
 	return d, nil
 }
 
-func configureDevice(link rtnl.Link, change deviceChange) error {
-	configure := configureKernel
-	if link.Kind == userspaceKind {
-		configure = configureUserspace
-	}
-	if err := configure(link.Name, change); err != nil {
-		return fmt.Errorf("cannot configure WireGuard on %s: %w", link.Name, err)
+func configureDevice(change wgtypes.Config) error {
+	_, err := ask(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return nil, c.ConfigureDevice(Link, change) })
+	if err != nil {
+		return fmt.Errorf("cannot configure WireGuard on %s: %w", Link, err)
 	}
 	return nil
 }
 
 // compare returns the required change and its diff, which is empty if the device is correct.
-func (c *config) compare(d *device, key *ecdh.PrivateKey, now time.Time) (change deviceChange, lines []string) {
-	if private := [keySize]byte(key.Bytes()); d.private != private {
-		change.private = &private
+func (c *config) compare(d *wgtypes.Device, key wgtypes.Key, now time.Time) (change wgtypes.Config, lines []string) {
+	if d.PrivateKey != key {
+		change.PrivateKey = &key
 		lines = append(lines, "private key: differs from the machine's")
 	}
-	if d.port != c.port {
-		change.port = &c.port
-		lines = append(lines, fmt.Sprintf("-port %d", d.port), fmt.Sprintf("+port %d", c.port))
+	if d.ListenPort != c.port {
+		change.ListenPort = &c.port
+		lines = append(lines, fmt.Sprintf("-port %d", d.ListenPort), fmt.Sprintf("+port %d", c.port))
 	}
-	present := make(map[[keySize]byte]*devicePeer)
-	for i := range d.peers {
-		present[d.peers[i].key] = &d.peers[i]
+	present := make(map[wgtypes.Key]*wgtypes.Peer)
+	for i := range d.Peers {
+		present[d.Peers[i].PublicKey] = &d.Peers[i]
 	}
 	for i := range c.peers {
 		p := &c.peers[i]
 		pc, differs := p.compare(present[p.key], c.keepalive, now)
 		if len(differs) > 0 {
-			change.peers = append(change.peers, pc)
+			change.Peers = append(change.Peers, pc)
 			lines = append(lines, differs...)
 		}
 		delete(present, p.key)
 	}
-	for i := range d.peers {
-		if k := d.peers[i].key; present[k] != nil {
-			change.peers = append(change.peers, peerChange{key: k, remove: true})
+	for i := range d.Peers {
+		if k := d.Peers[i].PublicKey; present[k] != nil {
+			change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: k, Remove: true})
 			lines = append(lines, "-peer "+abbreviate(k))
 		}
 	}
@@ -117,37 +105,53 @@ func (c *config) compare(d *device, key *ecdh.PrivateKey, now time.Time) (change
 }
 
 // compare is like config.compare for one peer. A nil have means that the peer is missing.
-func (p *peer) compare(have *devicePeer, keepalive bool, now time.Time) (peerChange, []string) {
+func (p *peer) compare(have *wgtypes.Peer, keepalive bool, now time.Time) (wgtypes.PeerConfig, []string) {
 	interval := time.Duration(0)
 	if keepalive && p.endpoint.IsValid() {
 		interval = keepaliveEvery
 	}
+	whole := wgtypes.PeerConfig{PublicKey: p.key, PersistentKeepaliveInterval: &interval, ReplaceAllowedIPs: true}
+	if p.endpoint.IsValid() {
+		whole.Endpoint = net.UDPAddrFromAddrPort(p.endpoint)
+	}
+	for _, a := range p.allowed {
+		whole.AllowedIPs = append(whole.AllowedIPs, *rtnl.IPNet(a))
+	}
 	name := p.name + " " + abbreviate(p.key)
 	if have == nil {
-		pc := peerChange{key: p.key, endpoint: p.endpoint, keepalive: &interval, replace: true, allowed: p.allowed}
-		return pc, []string{fmt.Sprintf("+peer %s endpoint %s allowed %s", name, text(p.endpoint), ranges(p.allowed))}
+		return whole, []string{fmt.Sprintf("+peer %s endpoint %s allowed %s", name, text(p.endpoint), ranges(p.allowed))}
 	}
-	pc := peerChange{key: p.key, update: true}
+	pc := wgtypes.PeerConfig{PublicKey: p.key, UpdateOnly: true}
 	var lines []string
-	if !slices.Equal(have.allowed, p.allowed) {
-		pc.replace, pc.allowed = true, p.allowed
-		lines = append(lines, fmt.Sprintf("-peer %s allowed %s", name, ranges(have.allowed)), fmt.Sprintf("+peer %s allowed %s", name, ranges(p.allowed)))
+	if allowed := allowedOf(have); !slices.Equal(allowed, p.allowed) {
+		pc.ReplaceAllowedIPs, pc.AllowedIPs = true, whole.AllowedIPs
+		lines = append(lines, fmt.Sprintf("-peer %s allowed %s", name, ranges(allowed)), fmt.Sprintf("+peer %s allowed %s", name, ranges(p.allowed)))
 	}
-	if have.keepalive != interval {
-		pc.keepalive = &interval
-		lines = append(lines, fmt.Sprintf("-peer %s keepalive %s", name, have.keepalive), fmt.Sprintf("+peer %s keepalive %s", name, interval))
+	if was := have.PersistentKeepaliveInterval; was != interval {
+		pc.PersistentKeepaliveInterval = &interval
+		lines = append(lines, fmt.Sprintf("-peer %s keepalive %s", name, was), fmt.Sprintf("+peer %s keepalive %s", name, interval))
 	}
-	if p.endpoint.IsValid() && have.endpoint != p.endpoint && now.Sub(have.handshake) > stale {
-		pc.endpoint = p.endpoint
-		lines = append(lines, fmt.Sprintf("-peer %s endpoint %s", name, text(have.endpoint)), fmt.Sprintf("+peer %s endpoint %s", name, text(p.endpoint)))
+	endpoint := have.Endpoint.AddrPort()
+	endpoint = netip.AddrPortFrom(endpoint.Addr().Unmap(), endpoint.Port())
+	if p.endpoint.IsValid() && endpoint != p.endpoint && now.Sub(have.LastHandshakeTime) > stale {
+		pc.Endpoint = whole.Endpoint
+		lines = append(lines, fmt.Sprintf("-peer %s endpoint %s", name, text(endpoint)), fmt.Sprintf("+peer %s endpoint %s", name, text(p.endpoint)))
 	}
 	return pc, lines
 }
 
-// abbreviate abbreviates a public key for display.
-func abbreviate(key [keySize]byte) string {
-	return base64.StdEncoding.EncodeToString(key[:])[:shownKey]
+// allowedOf returns the ranges behind a peer, sorted.
+func allowedOf(p *wgtypes.Peer) []netip.Prefix {
+	var allowed []netip.Prefix
+	for i := range p.AllowedIPs {
+		allowed = append(allowed, rtnl.Prefix(&p.AllowedIPs[i]))
+	}
+	slices.SortFunc(allowed, netip.Prefix.Compare)
+	return allowed
 }
+
+// abbreviate abbreviates a public key for display.
+func abbreviate(key wgtypes.Key) string { return key.String()[:shownKey] }
 
 func text(e netip.AddrPort) string {
 	if !e.IsValid() {

@@ -1,12 +1,11 @@
 package vpn
 
 import (
-	"crypto/ecdh"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"io/fs"
 	"strings"
+
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -16,7 +15,6 @@ import (
 const (
 	stateDir = conffile.StateDir + "/vpn"
 	keyPath  = stateDir + "/private"
-	keySize  = 32
 	maxKey   = 64
 )
 
@@ -26,11 +24,11 @@ func PublicKey(h *host.Host) (string, error) {
 	if err != nil || key == nil {
 		return "", err
 	}
-	return base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
+	return key.PublicKey().String(), nil
 }
 
 // readKey returns the private key; nil if there is none.
-func readKey(h *host.Host) (*ecdh.PrivateKey, error) {
+func readKey(h *host.Host) (*wgtypes.Key, error) {
 	text, err := conffile.Read(h, keyPath, maxKey)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -38,23 +36,18 @@ func readKey(h *host.Host) (*ecdh.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	raw, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(text)))
-	if err != nil || len(raw) != keySize {
+	key, err := wgtypes.ParseKey(strings.TrimSpace(string(text)))
+	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot read %s: not a key in base64", keyPath).WithHint("remove the file to generate a new key")
 	}
-	return ecdh.X25519().NewPrivateKey(raw)
+	return &key, nil
 }
 
-// makeKey generates and stores a key. It is clamped as WireGuard does (RFC 7748 section 5), so that it reads back unchanged.
-func makeKey(h *host.Host) (*ecdh.PrivateKey, error) {
-	raw := make([]byte, keySize)
-	rand.Read(raw)
-	raw[0] &= 248
-	raw[31] = raw[31]&127 | 64
-	key, err := ecdh.X25519().NewPrivateKey(raw)
+// makeKey generates and stores a key. The library clamps it as WireGuard does (RFC 7748 section 5), so that it reads back unchanged.
+func makeKey(h *host.Host) error {
+	key, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	text := base64.StdEncoding.EncodeToString(raw) + "\n"
-	return key, conffile.Apply(h, &conffile.File{Path: keyPath, Content: []byte(text), Mode: 0o600})
+	return conffile.Apply(h, &conffile.File{Path: keyPath, Content: []byte(key.String() + "\n"), Mode: 0o600})
 }

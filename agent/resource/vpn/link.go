@@ -17,22 +17,22 @@ import (
 
 const (
 	kernelKind    = "wireguard"
-	userspaceKind = "tun"
+	userspaceKind = "tuntap"
 	// routeMetric keeps VPN routes from replacing system routes, which win if their metric is lower.
 	routeMetric = 51
 )
 
 // ensureLink creates the interface in the kernel, or in user space if the kernel lacks WireGuard.
-func (t *tunnel) ensureLink(ctx context.Context, c *rtnl.Conn) (rtnl.Link, error) {
+func (t *tunnel) ensureLink(ctx context.Context) (rtnl.Link, error) {
 	if err := t.markInstalled(); err != nil {
 		return rtnl.Link{}, err
 	}
-	link, found, err := c.Link(Link)
+	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
 		return rtnl.Link{}, err
 	}
 	if !found {
-		err = c.AddLink(Link, kernelKind)
+		err = rtnl.AddLink(Link, kernelKind)
 		if errors.Is(err, unix.EOPNOTSUPP) {
 			err = t.startProgram(ctx)
 		}
@@ -42,7 +42,7 @@ func (t *tunnel) ensureLink(ctx context.Context, c *rtnl.Conn) (rtnl.Link, error
 	if err != nil {
 		return rtnl.Link{}, err
 	}
-	link, found, err = c.Link(Link)
+	link, found, err = rtnl.FindLink(Link)
 	if err == nil && !found {
 		err = errs.New(errs.Internal, "cannot make interface %s: it is not there although %s runs", Link, unit)
 	}
@@ -58,9 +58,9 @@ type linkChange struct {
 }
 
 // differences compares the interface with the desired one. We manage all its addresses and routes except the kernel's.
-func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*linkChange, error) {
+func (t *tunnel) differences(link rtnl.Link) (*linkChange, error) {
 	n := &linkChange{link: link, mtu: t.config.mtu}
-	addresses, err := c.Addresses()
+	addresses, err := rtnl.Addresses()
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (t *tunnel) differences(c *rtnl.Conn, link rtnl.Link) (*linkChange, error) 
 			n.oldAddresses = append(n.oldAddresses, a)
 		}
 	}
-	routes, err := c.Routes()
+	routes, err := rtnl.Routes()
 	if err != nil {
 		return nil, err
 	}
@@ -117,34 +117,34 @@ func (n *linkChange) text() string {
 	return "interface " + Link + ":\n" + strings.Join(lines, "\n")
 }
 
-func (n *linkChange) apply(c *rtnl.Conn) error {
+func (n *linkChange) apply() error {
 	for _, r := range n.oldRoutes {
-		if err := c.DeleteRoute(r); err != nil {
+		if err := rtnl.DeleteRoute(r); err != nil {
 			return err
 		}
 	}
 	for _, a := range n.oldAddresses {
-		if err := c.DeleteAddress(a); err != nil {
+		if err := rtnl.DeleteAddress(a); err != nil {
 			return err
 		}
 	}
 	if n.link.MTU != n.mtu {
-		if err := c.SetMTU(n.link.Index, n.mtu); err != nil {
+		if err := rtnl.SetMTU(n.link.Index, n.mtu); err != nil {
 			return err
 		}
 	}
 	for _, a := range n.newAddresses {
-		if err := c.AddAddress(a); err != nil {
+		if err := rtnl.AddAddress(a); err != nil {
 			return err
 		}
 	}
 	if !n.link.Up {
-		if err := c.SetUp(n.link.Index); err != nil {
+		if err := rtnl.SetUp(n.link.Index); err != nil {
 			return err
 		}
 	}
 	for _, r := range n.newRoutes {
-		if err := c.AddRoute(r); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := rtnl.AddRoute(r); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
 	}

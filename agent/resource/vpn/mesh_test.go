@@ -6,22 +6,17 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.zx2c4.com/wireguard/wgctrl"
-
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -242,9 +237,6 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 				return fmt.Errorf("route to %s: %q, %v", to, out, err)
 			}
 		}
-		if err := sameAsOthersSee(); err != nil {
-			return err
-		}
 		return serve(o.State.Machine.Vpn.Address)
 	case "dial":
 		c, err := net.DialTimeout("tcp", o.Address+":7", 20*time.Second)
@@ -253,16 +245,16 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 		}
 		return c.Close()
 	case "kept":
-		d, err := readNow()
+		d, err := readDevice()
 		if err != nil {
 			return err
 		}
-		for _, peer := range d.peers {
-			if ranges(peer.allowed) == "10.99.0.1/32,10.99.0.3/32" && !peer.handshake.IsZero() {
+		for _, peer := range d.Peers {
+			if ranges(allowedOf(&peer)) == "10.99.0.1/32,10.99.0.3/32" && !peer.LastHandshakeTime.IsZero() {
 				return nil
 			}
 		}
-		return fmt.Errorf("no handshake with a peer for %s is left: %v", o.Address, d.peers)
+		return fmt.Errorf("no handshake with a peer for %s is left among %d", o.Address, len(d.Peers))
 	case "left":
 		if err := converged(t, New(&desired.State{Machine: &agentv1.MachineComponent{}}, h)); err != nil {
 			return err
@@ -276,56 +268,8 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 		if _, err := net.InterfaceByName(Link); err == nil {
 			return fmt.Errorf("%s is still there", Link)
 		}
-		if _, err := os.Stat(socketDir + Link + ".sock"); err == nil {
+		if _, err := os.Stat("/var/run/wireguard/" + Link + ".sock"); err == nil {
 			return fmt.Errorf("the socket of %s is still there", Link)
-		}
-	}
-	return nil
-}
-
-func readNow() (*device, error) {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	link, _, err := c.Link(Link)
-	if err != nil {
-		return nil, err
-	}
-	return readDevice(link)
-}
-
-// sameAsOthersSee compares what we read with what WireGuard's own client reads.
-func sameAsOthersSee() error {
-	ours, err := readNow()
-	if err != nil {
-		return err
-	}
-	c, err := wgctrl.New()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	theirs, err := c.Device(Link)
-	if err != nil {
-		return err
-	}
-	if theirs.PrivateKey != ours.private || theirs.ListenPort != ours.port || len(theirs.Peers) != len(ours.peers) {
-		return fmt.Errorf("port %d and %d peers, others see %d and %d", ours.port, len(ours.peers), theirs.ListenPort, len(theirs.Peers))
-	}
-	for _, p := range theirs.Peers {
-		i := slices.IndexFunc(ours.peers, func(o devicePeer) bool { return o.key == p.PublicKey })
-		var allowed []netip.Prefix
-		for _, n := range p.AllowedIPs {
-			bits, _ := n.Mask.Size()
-			a, _ := netip.AddrFromSlice(n.IP)
-			allowed = append(allowed, netip.PrefixFrom(a.Unmap(), bits))
-		}
-		slices.SortFunc(allowed, netip.Prefix.Compare)
-		if i < 0 || !slices.Equal(allowed, ours.peers[i].allowed) || p.PersistentKeepaliveInterval != ours.peers[i].keepalive ||
-			p.Endpoint != nil && p.Endpoint.AddrPort().Port() != ours.peers[i].endpoint.Port() {
-			return fmt.Errorf("peers %+v, others see %+v", ours.peers, p)
 		}
 	}
 	return nil

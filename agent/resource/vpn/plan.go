@@ -2,11 +2,12 @@ package vpn
 
 import (
 	"cmp"
-	"encoding/base64"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -36,7 +37,7 @@ type config struct {
 
 type peer struct {
 	name string
-	key  [keySize]byte
+	key  wgtypes.Key
 	// endpoint is the zero value if only the peer can initiate a handshake.
 	endpoint netip.AddrPort
 	// allowed are the ranges that are behind it, sorted.
@@ -125,12 +126,11 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 }
 
 func newPeer(n *agentv1.VpnNode) (peer, error) {
-	p := peer{name: n.Name}
-	raw, err := base64.StdEncoding.DecodeString(n.PublicKey)
-	if err != nil || len(raw) != keySize {
+	key, err := wgtypes.ParseKey(n.PublicKey)
+	if err != nil {
 		return peer{}, errs.New(errs.Invalid, "cannot use public key %q of VPN node %s", n.PublicKey, n.Name)
 	}
-	p.key = [keySize]byte(raw)
+	p := peer{name: n.Name, key: key}
 	if n.Endpoint != "" {
 		if p.endpoint, err = netip.ParseAddrPort(n.Endpoint); err != nil {
 			return peer{}, errs.New(errs.Invalid, "cannot use endpoint %q of VPN node %s", n.Endpoint, n.Name)

@@ -3,29 +3,29 @@ package vpn
 import (
 	"context"
 	"encoding/base64"
+	"net"
 	"net/netip"
-	"reflect"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"golang.org/x/sys/unix"
+	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
-	"pgregory.net/rapid"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/netlink"
+	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 func key(b byte) string {
-	return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(string(rune(b)), keySize)))
+	return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(string(rune(b)), wgtypes.KeyLen)))
 }
 
 // state is that of machine m-1 with some nodes; the first is itself.
@@ -124,50 +124,51 @@ func TestUntilThereIsAnAddress(t *testing.T) {
 		t.Errorf("another key %q, %v", again, err)
 	}
 	raw, err := readKey(&h)
-	if err != nil || wgtypes.Key(raw.Bytes()).PublicKey().String() != first {
+	if err != nil || raw.PublicKey().String() != first {
 		t.Errorf("WireGuard's own public key is another one, %v", err)
 	}
 }
 
 // TestCompare shows that only what differs is configured.
 func TestCompare(t *testing.T) {
-	h, _, _ := hosttest.New(t)
-	private, err := makeKey(&h)
+	private, err := wgtypes.GeneratePrivateKey()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := config{port: 51820, keepalive: true, peers: []peer{{
-		name: "b-2", key: [keySize]byte{2}, endpoint: netip.MustParseAddrPort("10.0.0.2:51820"), allowed: []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")},
+		name: "b-2", key: wgtypes.Key{2}, endpoint: netip.MustParseAddrPort("10.0.0.2:51820"), allowed: []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")},
 	}}}
 	now := time.Unix(1e9, 0)
-	right := func() *device {
-		return &device{private: [keySize]byte(private.Bytes()), port: 51820, peers: []devicePeer{{
-			key: [keySize]byte{2}, endpoint: c.peers[0].endpoint, keepalive: keepaliveEvery, handshake: now, allowed: c.peers[0].allowed,
+	right := func() *wgtypes.Device {
+		return &wgtypes.Device{PrivateKey: private, ListenPort: 51820, Peers: []wgtypes.Peer{{
+			PublicKey: wgtypes.Key{2}, Endpoint: &net.UDPAddr{IP: net.IPv4(10, 0, 0, 2), Port: 51820},
+			PersistentKeepaliveInterval: keepaliveEvery, LastHandshakeTime: now, AllowedIPs: []net.IPNet{*rtnl.IPNet(c.peers[0].allowed[0])},
 		}}}
 	}
 	for name, tt := range map[string]struct {
-		spoil func(*device)
+		spoil func(*wgtypes.Device)
 		lines int
 		peers int
 	}{
-		"as desired":             {func(*device) {}, 0, 0},
-		"roamed and alive":       {func(d *device) { d.peers[0].endpoint = netip.MustParseAddrPort("192.0.2.9:9") }, 0, 0},
-		"elsewhere and lost":     {func(d *device) { d.peers[0].endpoint, d.peers[0].handshake = netip.AddrPort{}, time.Time{} }, 2, 1},
-		"another key":            {func(d *device) { d.private = [keySize]byte{9} }, 1, 0},
-		"another port":           {func(d *device) { d.port = 9 }, 2, 0},
-		"a peer too many":        {func(d *device) { d.peers = append(d.peers, devicePeer{key: [keySize]byte{7}}) }, 1, 1},
-		"a peer too few":         {func(d *device) { d.peers = nil }, 1, 1},
-		"other ranges behind it": {func(d *device) { d.peers[0].allowed = nil }, 2, 1},
-		"no keepalive":           {func(d *device) { d.peers[0].keepalive = 0 }, 2, 1},
+		"as desired":              {func(*wgtypes.Device) {}, 0, 0},
+		"silent where it belongs": {func(d *wgtypes.Device) { d.Peers[0].LastHandshakeTime = time.Time{} }, 0, 0},
+		"roamed and alive":        {func(d *wgtypes.Device) { d.Peers[0].Endpoint.Port = 9 }, 0, 0},
+		"elsewhere and lost":      {func(d *wgtypes.Device) { d.Peers[0].Endpoint, d.Peers[0].LastHandshakeTime = nil, time.Time{} }, 2, 1},
+		"another key":             {func(d *wgtypes.Device) { d.PrivateKey = wgtypes.Key{9} }, 1, 0},
+		"another port":            {func(d *wgtypes.Device) { d.ListenPort = 9 }, 2, 0},
+		"a peer too many":         {func(d *wgtypes.Device) { d.Peers = append(d.Peers, wgtypes.Peer{PublicKey: wgtypes.Key{7}}) }, 1, 1},
+		"a peer too few":          {func(d *wgtypes.Device) { d.Peers = nil }, 1, 1},
+		"other ranges behind it":  {func(d *wgtypes.Device) { d.Peers[0].AllowedIPs = nil }, 2, 1},
+		"no keepalive":            {func(d *wgtypes.Device) { d.Peers[0].PersistentKeepaliveInterval = 0 }, 2, 1},
 	} {
 		d := right()
 		tt.spoil(d)
 		change, lines := c.compare(d, private, now)
-		if len(lines) != tt.lines || len(change.peers) != tt.peers {
+		if len(lines) != tt.lines || len(change.Peers) != tt.peers {
 			t.Errorf("%s: %q, %+v", name, lines, change)
 		}
 		for _, line := range lines {
-			if strings.Contains(line, base64.StdEncoding.EncodeToString(private.Bytes())) {
+			if strings.Contains(line, private.String()) {
 				t.Errorf("%s: the private key is shown", name)
 			}
 		}
@@ -224,64 +225,22 @@ func TestForwardingGoesBackToWhatItWas(t *testing.T) {
 	}
 }
 
-// TestBatches shows that whatever the change, every message fits, and all ranges arrive.
-func TestBatches(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var changes []peerChange
-		total := 0
-		for i, n := range rapid.SliceOfN(rapid.IntRange(0, 2000), 0, 300).Draw(t, "ranges") {
-			changes = append(changes, peerChange{key: [keySize]byte{byte(i), byte(i >> 8)}, replace: true, allowed: make([]netip.Prefix, n%(1+rapid.IntRange(1, 2000).Draw(t, "n")))})
-			for j := range changes[i].allowed {
-				changes[i].allowed[j] = netip.PrefixFrom(netip.AddrFrom16([16]byte{0xfd, 15: byte(j)}), 128)
-			}
-			total += len(changes[i].allowed)
+func TestFrozenWireGuardHoldsOneRequest(t *testing.T) {
+	thaw := make(chan struct{})
+	var started atomic.Int32
+	frozen := func(*wgctrl.Client) (*wgtypes.Device, error) {
+		started.Add(1)
+		<-thaw
+		return nil, nil
+	}
+	for range 3 {
+		if _, err := ask(10*time.Millisecond, frozen); err == nil {
+			t.Error("got an answer, want a time-out")
 		}
-		first := make(map[[keySize]byte]bool)
-		for _, batch := range batches(changes) {
-			size := 0
-			for _, p := range batch {
-				if p.replace == first[p.key] {
-					t.Fatalf("ranges of a peer are replaced by later ones, or not at first: %v", p.replace)
-				}
-				first[p.key] = true
-				size += 4 + len(p.encode())
-				total -= len(p.allowed)
-			}
-			if size > 1<<16-1 {
-				t.Fatalf("a batch of %d bytes", size)
-			}
-		}
-		if total != 0 || len(first) != len(changes) {
-			t.Fatalf("%d ranges too few, %d peers of %d", total, len(first), len(changes))
-		}
-	})
-}
-
-// FuzzDevice reads what the kernel might say.
-func FuzzDevice(f *testing.F) {
-	p := peerChange{key: [keySize]byte{1}, endpoint: netip.MustParseAddrPort("[fd00::1]:9"), allowed: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
-	f.Add(netlink.Attribute(unix.WGDEVICE_A_PEERS, netlink.Attribute(0, p.encode())))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var d device
-		if err := d.add(b); err != nil && err.Error() == "" {
-			t.Error("an error without words")
-		}
-	})
-}
-
-// What is encoded for the kernel is what is read from it.
-func TestPeerThereAndBack(t *testing.T) {
-	interval := keepaliveEvery
-	for _, at := range []string{"[fd00::1]:9", "192.0.2.1:51820"} {
-		p := peerChange{key: [keySize]byte{1}, endpoint: netip.MustParseAddrPort(at), keepalive: &interval, allowed: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/64")}}
-		var d device
-		if err := d.add(netlink.Attribute(unix.WGDEVICE_A_PEERS, netlink.Attribute(0, p.encode()))); err != nil {
-			t.Fatal(err)
-		}
-		want := []devicePeer{{key: p.key, endpoint: p.endpoint, keepalive: interval, allowed: p.allowed}}
-		if !reflect.DeepEqual(d.peers, want) {
-			t.Errorf("got %+v, want %+v", d.peers, want)
-		}
+	}
+	close(thaw)
+	if _, err := ask(deviceTimeout, frozen); err != nil || started.Load() > 2 {
+		t.Errorf("after the thaw: %v and %d requests in all, want no error and 2", err, started.Load())
 	}
 }
 

@@ -68,14 +68,9 @@ func (l *unlisted) Apply(ctx context.Context) error {
 }
 
 func deleteLink() error {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	link, found, err := c.Link(Link)
+	link, found, err := rtnl.FindLink(Link)
 	if err != nil || !found {
 		return err
 	}
-	return c.DeleteLink(link.Index)
+	return rtnl.DeleteLink(link.Index)
 }

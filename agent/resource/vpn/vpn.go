@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -57,7 +59,7 @@ func (k *keyPair) Check(context.Context) (converge.Diff, error) {
 func (k *keyPair) Apply(context.Context) error {
 	key, err := readKey(k.host)
 	if err == nil && key == nil {
-		_, err = makeKey(k.host)
+		err = makeKey(k.host)
 	}
 	return err
 }
@@ -94,12 +96,7 @@ func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
 	if t.broken != nil {
 		return converge.Diff{}, t.broken
 	}
-	c, err := rtnl.Dial()
-	if err != nil {
-		return converge.Diff{}, err
-	}
-	defer c.Close()
-	link, found, err := c.Link(Link)
+	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -114,12 +111,12 @@ func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
 		}
 		diffs = append(diffs, d)
 	}
-	_, d, err := t.checkDevice(link)
+	_, d, err := t.checkDevice()
 	if err != nil {
 		return converge.Diff{}, err
 	}
 	diffs = append(diffs, d)
-	n, err := t.differences(c, link)
+	n, err := t.differences(link)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -131,21 +128,21 @@ func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 // checkDevice returns the required WireGuard change and its diff.
-func (t *tunnel) checkDevice(link rtnl.Link) (deviceChange, string, error) {
+func (t *tunnel) checkDevice() (wgtypes.Config, string, error) {
 	key, err := readKey(t.host)
 	if err != nil {
-		return deviceChange{}, "", err
+		return wgtypes.Config{}, "", err
 	}
 	if key == nil {
-		return deviceChange{}, "", errs.New(errs.Unavailable, "cannot configure the VPN: the machine has no key yet")
+		return wgtypes.Config{}, "", errs.New(errs.Unavailable, "cannot configure the VPN: the machine has no key yet")
 	}
-	d, err := readDevice(link)
+	d, err := readDevice()
 	if err != nil {
-		return deviceChange{}, "", err
+		return wgtypes.Config{}, "", err
 	}
-	change, lines := t.config.compare(d, key, time.Now())
+	change, lines := t.config.compare(d, *key, time.Now())
 	if len(lines) == 0 {
-		return deviceChange{}, "", nil
+		return wgtypes.Config{}, "", nil
 	}
 	return change, Link + ":\n" + strings.Join(lines, "\n"), nil
 }
@@ -155,29 +152,24 @@ func (t *tunnel) Apply(ctx context.Context) error {
 	if t.broken != nil {
 		return t.broken
 	}
-	c, err := rtnl.Dial()
+	link, err := t.ensureLink(ctx)
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	link, err := t.ensureLink(ctx, c)
-	if err != nil {
-		return err
-	}
-	change, d, err := t.checkDevice(link)
+	change, d, err := t.checkDevice()
 	if err != nil {
 		return err
 	}
 	if d != "" {
-		if err := configureDevice(link, change); err != nil {
+		if err := configureDevice(change); err != nil {
 			return err
 		}
 	}
-	n, err := t.differences(c, link)
+	n, err := t.differences(link)
 	if err != nil {
 		return err
 	}
-	if err := n.apply(c); err != nil {
+	if err := n.apply(); err != nil {
 		return err
 	}
 	return t.applyForwarding()
@@ -190,12 +182,7 @@ func (t *tunnel) Guard() converge.Guard {
 
 // Undo implements converge.Guarded.
 func (t *tunnel) Undo(context.Context) (converge.Undo, error) {
-	c, err := rtnl.Dial()
-	if err != nil {
-		return converge.Undo{}, err
-	}
-	defer c.Close()
-	link, found, err := c.Link(Link)
+	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
 		return converge.Undo{}, err
 	}
@@ -208,7 +195,7 @@ func (t *tunnel) Undo(context.Context) (converge.Undo, error) {
 			{"systemctl", "stop", unit}, {"ip", "link", "delete", "dev", Link}, {"systemctl", "daemon-reload"},
 		}}, nil
 	}
-	n, err := t.differences(c, link)
+	n, err := t.differences(link)
 	if err != nil {
 		return converge.Undo{}, err
 	}

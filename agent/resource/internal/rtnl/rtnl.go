@@ -1,32 +1,31 @@
 package rtnl
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
+	"slices"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-
-	"github.com/provisionr/provisionr/agent/resource/internal/netlink"
 )
 
-// Conn is a connection to the kernel's network configuration.
-type Conn struct {
-	nl *netlink.Conn
-}
+// maxTries bounds the attempts at a dump that concurrent changes interrupt.
+const maxTries = 5
 
-// Dial connects to the network namespace of the calling thread. The caller closes it.
-func Dial() (*Conn, error) {
-	c, err := netlink.Dial(unix.NETLINK_ROUTE)
-	if err != nil {
-		return nil, err
+// Dump repeats a netlink dump that a change interrupted, since it may lack entries that exist.
+func Dump[T any](list func() ([]T, error)) ([]T, error) {
+	for try := 1; ; try++ {
+		all, err := list()
+		if err == nil {
+			return all, nil
+		}
+		if !errors.Is(err, netlink.ErrDumpInterrupted) || try == maxTries {
+			return nil, err
+		}
 	}
-	return &Conn{c}, nil
 }
-
-// Close ends the connection.
-func (c *Conn) Close() error { return c.nl.Close() }
 
 // Link is a network interface.
 type Link struct {
@@ -34,90 +33,59 @@ type Link struct {
 	Name  string
 	MTU   int
 	Up    bool
-	// Kind is the link type, such as wireguard or tun; empty for hardware.
+	// Kind is the link type, such as wireguard or tuntap.
 	Kind string
 }
 
 // Links returns all interfaces.
-func (c *Conn) Links() ([]Link, error) {
-	list, err := c.nl.List(unix.RTM_GETLINK, make([]byte, unix.SizeofIfInfomsg))
+func Links() ([]Link, error) {
+	list, err := Dump(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list links: %w", err)
 	}
 	var links []Link
-	for _, m := range list {
-		if m.Type != unix.RTM_NEWLINK || len(m.Body) < unix.SizeofIfInfomsg {
-			continue
-		}
-		a, err := netlink.Parse(m.Body[unix.SizeofIfInfomsg:])
-		if err != nil {
-			return nil, fmt.Errorf("cannot list links: %w", err)
-		}
-		info, err := netlink.Parse(a[unix.IFLA_LINKINFO])
-		if err != nil {
-			return nil, fmt.Errorf("cannot list links: %w", err)
-		}
-		links = append(links, Link{
-			Index: int(int32(binary.NativeEndian.Uint32(m.Body[4:]))),
-			Name:  a.Text(unix.IFLA_IFNAME), MTU: int(a.Number(unix.IFLA_MTU)),
-			Up:   binary.NativeEndian.Uint32(m.Body[8:])&unix.IFF_UP != 0,
-			Kind: info.Text(unix.IFLA_INFO_KIND),
-		})
+	for _, l := range list {
+		a := l.Attrs()
+		links = append(links, Link{Index: a.Index, Name: a.Name, MTU: a.MTU, Up: a.Flags&net.FlagUp != 0, Kind: l.Type()})
 	}
 	return links, nil
 }
 
-// Link returns the interface of a name, and whether there is one.
-func (c *Conn) Link(name string) (Link, bool, error) {
-	links, err := c.Links()
+// FindLink returns the interface of a name, and whether there is one.
+func FindLink(name string) (Link, bool, error) {
+	links, err := Links()
 	for _, l := range links {
 		if l.Name == name {
-			return l, true, err
+			return l, true, nil
 		}
 	}
 	return Link{}, false, err
 }
 
 // AddLink creates an interface. The error wraps unix.EOPNOTSUPP if the kernel does not support the kind.
-func (c *Conn) AddLink(name, kind string) error {
-	body := make([]byte, unix.SizeofIfInfomsg)
-	body = append(body, netlink.String(unix.IFLA_IFNAME, name)...)
-	body = append(body, netlink.Attribute(unix.IFLA_LINKINFO, netlink.Attribute(unix.IFLA_INFO_KIND, []byte(kind)))...)
-	if err := c.nl.Do(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL, body); err != nil {
-		return fmt.Errorf("cannot add link %s of kind %s: %w", name, kind, err)
-	}
-	return nil
+func AddLink(name, kind string) error {
+	link := &netlink.GenericLink{LinkAttrs: netlink.NewLinkAttrs(), LinkType: kind}
+	link.Name = name
+	return failure(netlink.LinkAdd(link), fmt.Sprintf("add link %s of kind %s", name, kind))
 }
 
 // DeleteLink removes an interface.
-func (c *Conn) DeleteLink(index int) error {
-	err := c.nl.Do(unix.RTM_DELLINK, 0, linkBody(index, 0, 0))
-	return ignore(err, "cannot delete link %d: %w", index, unix.ENODEV)
+func DeleteLink(index int) error {
+	return failure(netlink.LinkDel(linkAt(index)), fmt.Sprintf("delete link %d", index), unix.ENODEV)
 }
 
 // SetUp brings an interface up.
-func (c *Conn) SetUp(index int) error {
-	if err := c.nl.Do(unix.RTM_NEWLINK, 0, linkBody(index, unix.IFF_UP, unix.IFF_UP)); err != nil {
-		return fmt.Errorf("cannot bring up link %d: %w", index, err)
-	}
-	return nil
+func SetUp(index int) error {
+	return failure(netlink.LinkSetUp(linkAt(index)), fmt.Sprintf("bring up link %d", index))
 }
 
 // SetMTU sets an interface's MTU, in bytes.
-func (c *Conn) SetMTU(index, mtu int) error {
-	if err := c.nl.Do(unix.RTM_NEWLINK, 0, append(linkBody(index, 0, 0), netlink.Uint32(unix.IFLA_MTU, uint32(mtu))...)); err != nil {
-		return fmt.Errorf("cannot set MTU %d of link %d: %w", mtu, index, err)
-	}
-	return nil
+func SetMTU(index, mtu int) error {
+	return failure(netlink.LinkSetMTU(linkAt(index), mtu), fmt.Sprintf("set MTU %d of link %d", mtu, index))
 }
 
-// linkBody is struct ifinfomsg.
-func linkBody(index int, flags, change uint32) []byte {
-	b := make([]byte, unix.SizeofIfInfomsg)
-	binary.NativeEndian.PutUint32(b[4:], uint32(index))
-	binary.NativeEndian.PutUint32(b[8:], flags)
-	binary.NativeEndian.PutUint32(b[12:], change)
-	return b
+func linkAt(index int) netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}
 }
 
 // Address is an address of an interface with the length of its network's prefix.
@@ -127,75 +95,64 @@ type Address struct {
 }
 
 // Addresses returns the addresses of all interfaces.
-func (c *Conn) Addresses() ([]Address, error) {
-	list, err := c.nl.List(unix.RTM_GETADDR, make([]byte, unix.SizeofIfAddrmsg))
+func Addresses() ([]Address, error) {
+	list, err := Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("cannot list addresses: %w", err)
 	}
 	var addresses []Address
-	for _, m := range list {
-		if m.Type != unix.RTM_NEWADDR || len(m.Body) < unix.SizeofIfAddrmsg {
-			continue
+	for _, a := range list {
+		if a.Peer != nil {
+			a.Mask = a.Peer.Mask // on a point-to-point link the library gives the length to the other end
 		}
-		a, err := netlink.Parse(m.Body[unix.SizeofIfAddrmsg:])
-		if err != nil {
-			return nil, fmt.Errorf("cannot list addresses: %w", err)
-		}
-		// On point-to-point links IFA_ADDRESS is the peer's. IPv6 has no IFA_LOCAL.
-		raw, ok := a[unix.IFA_LOCAL]
-		if !ok {
-			raw = a[unix.IFA_ADDRESS]
-		}
-		if addr, ok := netip.AddrFromSlice(raw); ok {
-			addresses = append(addresses, Address{int(binary.NativeEndian.Uint32(m.Body[4:])), netip.PrefixFrom(addr, int(m.Body[1]))})
+		if p := Prefix(a.IPNet); p.IsValid() {
+			addresses = append(addresses, Address{a.LinkIndex, p})
 		}
 	}
 	return addresses, nil
 }
 
 // AddAddress adds an address to an interface.
-func (c *Conn) AddAddress(a Address) error {
-	err := c.nl.Do(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_REPLACE, a.body())
-	if err != nil {
-		return fmt.Errorf("cannot add address %s: %w", a.Prefix, err)
-	}
-	return nil
+func AddAddress(a Address) error {
+	return failure(netlink.AddrReplace(linkAt(a.Link), a.request()), "add address "+a.Prefix.String())
 }
 
 // DeleteAddress removes an address from an interface.
-func (c *Conn) DeleteAddress(a Address) error {
-	return ignore(c.nl.Do(unix.RTM_DELADDR, 0, a.body()), "cannot delete address %s: %w", a.Prefix, unix.EADDRNOTAVAIL, unix.ENODEV)
+func DeleteAddress(a Address) error {
+	return failure(netlink.AddrDel(linkAt(a.Link), a.request()), "delete address "+a.Prefix.String(), unix.EADDRNOTAVAIL, unix.ENODEV)
 }
 
-// body is struct ifaddrmsg with the address. Duplicate address detection is off, because allocated addresses are unique.
-func (a Address) body() []byte {
-	b := make([]byte, unix.SizeofIfAddrmsg)
-	b[0], b[1] = family(a.Prefix.Addr()), byte(a.Prefix.Bits())
+// request asks for no broadcast address, and no duplicate address detection, because allocated addresses are unique.
+func (a Address) request() *netlink.Addr {
+	r := &netlink.Addr{IPNet: IPNet(a.Prefix), Broadcast: net.IPv4zero}
 	if !a.Prefix.Addr().Is4() {
-		b[2] = unix.IFA_F_NODAD
+		r.Flags = unix.IFA_F_NODAD
 	}
-	binary.NativeEndian.PutUint32(b[4:], uint32(a.Link))
-	raw := a.Prefix.Addr().AsSlice()
-	b = append(b, netlink.Attribute(unix.IFA_LOCAL, raw)...)
-	return append(b, netlink.Attribute(unix.IFA_ADDRESS, raw)...)
+	return r
 }
 
-func family(a netip.Addr) byte {
-	if a.Is4() {
-		return unix.AF_INET
+// Prefix converts from the form that the libraries use. The result is invalid for anything but IPv4 and IPv6.
+func Prefix(n *net.IPNet) netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
 	}
-	return unix.AF_INET6
+	addr, _ := netip.AddrFromSlice(n.IP)
+	if len(n.Mask) == net.IPv4len {
+		addr = addr.Unmap()
+	}
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(addr, bits)
 }
 
-// ignore wraps err, or returns nil if it is one of the success errors.
-func ignore(err error, format string, what any, success ...error) error {
-	if err == nil {
+// IPNet is the inverse of Prefix.
+func IPNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
+
+// failure wraps the error of an action, or returns nil if it is one of those that mean success.
+func failure(err error, action string, success ...error) error {
+	if err == nil || slices.ContainsFunc(success, func(s error) bool { return errors.Is(err, s) }) {
 		return nil
 	}
-	for _, s := range success {
-		if errors.Is(err, s) {
-			return nil
-		}
-	}
-	return fmt.Errorf(format, what, err)
+	return fmt.Errorf("cannot %s: %w", action, err)
 }
