@@ -193,7 +193,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
 		}
 	}
-	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Prefetch: c.Host.Units.Prefetch, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err

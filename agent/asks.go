@@ -152,7 +152,7 @@ func reach(ctx context.Context, address string, port uint32, connectOnly bool) *
 
 func (a *Agent) check(ctx context.Context, s *desired.State) (run *converge.Run, err error) {
 	defer recoverAsError(&err)
-	return converge.Check(ctx, a.config.Parts.Resources(s, a.config.Host), a.config.Host.Units.Prefetch)
+	return converge.Check(ctx, a.config.Parts.Resources(s, a.config.Host))
 }
 
 // preview checks the machine against another desired state.

@@ -28,7 +28,7 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	run, err := converge.Check(ctx, Resources(state, h), h.Units.Prefetch)
+	run, err := converge.Check(ctx, Resources(state, h))
 	if err != nil {
 		return false, err
 	}
@@ -78,7 +78,7 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 	}
 	warm := Resources(state, h)
 	measure := func(what string, resources func() []converge.Resource) error {
-		if _, err := converge.Check(ctx, resources(), h.Units.Prefetch); err != nil { // warm-up
+		if _, err := converge.Check(ctx, resources()); err != nil { // warm-up
 			return err
 		}
 		before, err := cpuTime()
@@ -86,7 +86,7 @@ func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
 			return err
 		}
 		for range times {
-			if _, err := converge.Check(ctx, resources(), h.Units.Prefetch); err != nil {
+			if _, err := converge.Check(ctx, resources()); err != nil {
 				return err
 			}
 		}

@@ -62,14 +62,6 @@ type Opposed interface {
 	Opponent(ctx context.Context) string
 }
 
-// UnitReader is implemented by resources whose Check reads systemd units. A run fetches all of them in one query.
-type UnitReader interface {
-	Units() []string
-}
-
-// Prefetch is the method of that name in host.Units.
-type Prefetch func(units ...string)
-
 // Triggered is implemented by resources whose drift raises events. The runner checks the resource shortly after each event. The
 // periodic full check finds all other drift.
 type Triggered interface {

@@ -106,8 +106,6 @@ type worker struct {
 	now  func(resource string)
 	// confirm applies Guarded resources.
 	confirm Confirmer
-	// prefetch may be nil.
-	prefetch Prefetch
 	// began is called before each check, which covers all events up to that moment.
 	began func(i int)
 }
@@ -132,10 +130,6 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, 0, n)}
 	s := &pass{plan: p, run: run, picked: picked, moved: make([]bool, n), checked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n)}
 	s.pickWaitingPredecessors()
-	if w.prefetch != nil {
-		w.prefetch(s.units()...)
-		defer w.prefetch()
-	}
 	for i := range p.resources {
 		if ctx.Err() != nil {
 			break
@@ -199,17 +193,6 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 	return -1
 }
 
-// units returns the systemd units that the picked resources read, in order.
-func (s *pass) units() []string {
-	var all []string
-	for i, r := range s.resources {
-		if reader, ok := r.(UnitReader); ok && (s.picked == nil || s.picked[i]) {
-			all = append(all, reader.Units()...)
-		}
-	}
-	return all
-}
-
 // due reports whether a resource was picked or has a predecessor that changed.
 func (s *pass) due(i int) bool {
 	return s.picked == nil || s.picked[i] || firstOf(s.graph.before[i], s.moved) >= 0
@@ -269,7 +252,7 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	if w.wait && w.hold(ctx, i, r, o) {
 		return
 	}
-	w.beforeApply(o)
+	w.now(o.Resource)
 	apply := r.Apply
 	if guarded, ok := r.(Guarded); ok && w.confirm != nil {
 		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, guarded) }
@@ -286,14 +269,6 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	default:
 		o.Changed = true
 	}
-}
-
-// beforeApply discards prefetched unit states, which the change may invalidate, and reports progress.
-func (w *worker) beforeApply(o *Outcome) {
-	if w.prefetch != nil {
-		w.prefetch()
-	}
-	w.now(o.Resource)
 }
 
 func (w *worker) check(ctx context.Context, i int, r Resource) (diff Diff, err error) {

@@ -29,8 +29,6 @@ type Config struct {
 	Now func(resource string)
 	// Confirm applies Guarded resources. Default: they are applied without confirmation.
 	Confirm Confirmer
-	// Prefetch fetches the units that a run reads. Default: each check queries systemd itself.
-	Prefetch Prefetch
 	// Logger of changes and failures. Required.
 	Logger *slog.Logger
 }
@@ -315,7 +313,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		}
 		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
-			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, prefetch: r.config.Prefetch, began: func(i int) { r.began(p, i) }}
+			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, began: func(i int) { r.began(p, i) }}
 			run, checked := w.run(ctx, p, next.picked)
 			if ctx.Err() != nil {
 				return nil // the errors of a cancelled run are meaningless
@@ -394,13 +392,12 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 	return report
 }
 
-// Check checks the resources in order and changes nothing. For each difference it records what applying it would interrupt. The
-// prefetch function may be nil.
-func Check(ctx context.Context, resources []Resource, prefetch Prefetch) (*Run, error) {
+// Check checks the resources in order and changes nothing. For each difference it records what applying it would interrupt.
+func Check(ctx context.Context, resources []Resource) (*Run, error) {
 	p, err := newPlan(Plan{Resources: resources})
 	if err != nil {
 		return nil, err
 	}
-	run, _ := (&worker{prefetch: prefetch}).run(ctx, p, nil)
+	run, _ := (&worker{}).run(ctx, p, nil)
 	return run, ctx.Err()
 }

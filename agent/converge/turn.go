@@ -41,7 +41,7 @@ func interrupts(ctx context.Context, r Resource) (what string, err error) {
 // should apply the resource.
 func (w *worker) hold(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
 	if part, ok := r.(Divisible); ok {
-		w.beforeApply(o)
+		w.now(o.Resource)
 		if o.Err = guard(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
 			return true
 		}

@@ -212,7 +212,7 @@ func TestNobodyIsAskedWhoNeedNotWait(t *testing.T) {
 func TestCheckSaysWhatAChangeWouldInterrupt(t *testing.T) {
 	up := true
 	conf := serving{heard: spoiled("file/a"), up: &up}
-	run, err := converge.Check(t.Context(), []converge.Resource{conf, spoiled("file/b")}, nil)
+	run, err := converge.Check(t.Context(), []converge.Resource{conf, spoiled("file/b")})
 	if err != nil || run.Outcomes[0].Interrupts != "restart db: file/a changes" || run.Outcomes[1].Interrupts != "" || conf.times() != 0 {
 		t.Errorf("%+v, %v", run, err)
 	}

@@ -42,7 +42,7 @@ type Detail struct {
 
 // Inspect implements Units.
 func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
-	conn, err := s.dial(ctx)
+	conn, err := s.connect(ctx)
 	if err != nil {
 		return Detail{}, err
 	}

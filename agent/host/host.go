@@ -54,9 +54,6 @@ type Units interface {
 	Unit(ctx context.Context, name string) (Unit, error)
 	// Inspect says more than Unit, at a higher cost. It leaves MainPID at 0 and is not for templates.
 	Inspect(ctx context.Context, name string) (Detail, error)
-	// Prefetch starts fetching the units' states and discards those of the previous call. Each state serves one call of Unit, and
-	// expires after a second or when any unit is changed through this interface.
-	Prefetch(names ...string)
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error
 	// Restart also lifts the unit's start limit.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,11 +16,17 @@ import (
 // (systemd-system.conf(5)), so that systemd's reason is seen before ours.
 const jobTimeout = 3 * time.Minute
 
+const (
+	// busTimeout bounds connecting, and reading a unit over the lasting connection.
+	busTimeout = 10 * time.Second
+	// directTimeout bounds the second attempt to read a unit.
+	directTimeout = time.Minute
+)
+
 // Systemd is the real service manager, reached over the system bus or else systemd's private socket. It connects on first use and
 // reconnects as needed. It is safe for concurrent use.
 type Systemd struct {
-	host     Host
-	prefetch prefetch
+	host Host
 
 	mu   sync.Mutex
 	conn *dbus.Conn
@@ -40,13 +45,7 @@ func (s *Systemd) Close() {
 	}
 }
 
-// connect is dial for a caller that may change units, so it discards prefetched states.
 func (s *Systemd) connect(ctx context.Context) (*dbus.Conn, error) {
-	s.prefetch.reset()
-	return s.dial(ctx)
-}
-
-func (s *Systemd) dial(ctx context.Context) (*dbus.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conn != nil && s.conn.Connected() {
@@ -56,18 +55,27 @@ func (s *Systemd) dial(ctx context.Context) (*dbus.Conn, error) {
 		s.conn.Close()
 		s.conn = nil
 	}
-	// The connection outlives the call that made it, and the library closes it when its context ends.
-	conn, err := dbus.NewWithContext(context.WithoutCancel(ctx))
+	conn, err := dial(ctx, dbus.NewSystemConnectionContext, busTimeout)
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect to systemd: %w", err)
+		var direct error
+		if conn, direct = dial(ctx, dbus.NewSystemdConnectionContext, busTimeout); direct != nil {
+			return nil, fmt.Errorf("cannot connect to systemd: %w, and without the bus: %w", err, direct)
+		}
 	}
 	s.conn = conn
 	return conn, nil
 }
 
-// Prefetch implements Units.
-func (s *Systemd) Prefetch(names ...string) {
-	s.prefetch.reset(slices.DeleteFunc(slices.Clone(names), IsTemplate)...)
+// dial opens a connection that outlives ctx. The library closes a connection when its context ends, which is also the only way to stop
+// waiting for a peer that accepts and then says nothing.
+func dial(ctx context.Context, open func(context.Context) (*dbus.Conn, error), timeout time.Duration) (*dbus.Conn, error) {
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	timer := time.AfterFunc(timeout, end)
+	conn, err := open(life)
+	if !timer.Stop() {
+		return nil, fmt.Errorf("no answer within %s", timeout)
+	}
+	return conn, err
 }
 
 // Unit implements Units.
@@ -75,29 +83,21 @@ func (s *Systemd) Unit(ctx context.Context, name string) (Unit, error) {
 	if IsTemplate(name) {
 		return s.template(ctx, name)
 	}
-	u, ok := s.prefetch.consume(name)
-	if !ok {
-		var err error
-		if u, err = queryUnit(name); err != nil {
-			u, err = s.unitFromBus(ctx, name)
-		}
-		if err != nil {
-			return Unit{}, err
-		}
+	u, err := s.unitFromBus(ctx, name)
+	if err != nil && ctx.Err() == nil {
+		// systemd still answers while the bus hangs or restarts.
+		u, err = unitFromSystemd(ctx, name)
 	}
-	if u.Load == "not-found" {
-		return Unit{Load: u.Load, Active: u.Active, Sub: u.Sub}, nil
+	if err != nil {
+		return Unit{}, fmt.Errorf("cannot get state of unit %s: %w", name, err)
 	}
 	u.File = s.fileState(name, u.File)
-	if u.Active != "active" {
-		u.MainPID = 0
-	}
 	return u, nil
 }
 
 // template implements Unit for a template, which exists in systemd only as a unit file.
 func (s *Systemd) template(ctx context.Context, name string) (Unit, error) {
-	conn, err := s.dial(ctx)
+	conn, err := s.connect(ctx)
 	if err != nil {
 		return Unit{}, err
 	}
@@ -123,29 +123,56 @@ func (s *Systemd) fileState(name, state string) string {
 	return state
 }
 
-// unitFromBus reads a unit with the D-Bus library. It is the fallback for a unitQuery.
 func (s *Systemd) unitFromBus(ctx context.Context, name string) (Unit, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return Unit{}, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	return readUnit(ctx, conn, name)
+}
+
+// unitFromSystemd uses systemd's private socket. The connection is not kept, because systemd sends it every signal.
+func unitFromSystemd(ctx context.Context, name string) (Unit, error) {
+	ctx, cancel := context.WithTimeout(ctx, directTimeout)
+	defer cancel()
+	conn, err := dbus.NewSystemdConnectionContext(ctx)
+	if err != nil {
+		return Unit{}, err
+	}
+	defer conn.Close()
+	return readUnit(ctx, conn, name)
+}
+
+// readUnit asks for single properties (org.freedesktop.systemd1(5)), since a service has hundreds.
+func readUnit(ctx context.Context, conn *dbus.Conn, name string) (Unit, error) {
 	states, err := conn.ListUnitsByNamesContext(ctx, []string{name})
 	if err != nil {
-		return Unit{}, fmt.Errorf("cannot get state of unit %s: %w", name, err)
+		return Unit{}, err
 	}
 	if len(states) != 1 {
-		return Unit{}, fmt.Errorf("cannot get state of unit %s: systemd answered %d units", name, len(states))
+		return Unit{}, fmt.Errorf("systemd answered %d units", len(states))
 	}
 	u := Unit{Load: states[0].LoadState, Active: states[0].ActiveState, Sub: states[0].SubState}
 	if u.Load == "not-found" {
 		return u, nil
 	}
-	for _, p := range propertiesOf(name) {
-		got, err := conn.GetUnitTypePropertyContext(ctx, name, p.iface, p.name)
+	wanted := [][2]string{{"Unit", "UnitFileState"}}
+	if strings.HasSuffix(name, ".service") {
+		wanted = append(wanted, [][2]string{{"Service", "MainPID"}, {"Service", "Type"}, {"Service", "RemainAfterExit"}}...)
+	}
+	p := values{}
+	for _, w := range wanted {
+		got, err := conn.GetUnitTypePropertyContext(ctx, name, w[0], w[1])
 		if err != nil {
-			return Unit{}, fmt.Errorf("cannot get %s of unit %s: %w", p.name, name, err)
+			return Unit{}, err
 		}
-		p.set(&u, got.Value.Value())
+		p[got.Name] = got.Value.Value()
+	}
+	u.File, u.Oneshot, u.Remains = p.text("UnitFileState"), p["Type"] == "oneshot", p["RemainAfterExit"] == true
+	if pid, _ := p["MainPID"].(uint32); u.Active == "active" {
+		u.MainPID = int(pid)
 	}
 	return u, nil
 }

@@ -85,7 +85,7 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 				}
 			}
 			var err error
-			if w.run, err = converge.Check(t.Context(), resources, nil); err != nil {
+			if w.run, err = converge.Check(t.Context(), resources); err != nil {
 				t.Fatal(err)
 			}
 			for _, p := range w.Own(t.Context(), s) {

@@ -156,7 +156,6 @@ func (none) Unit(context.Context, string) (host.Unit, error) {
 func (none) Inspect(context.Context, string) (host.Detail, error) {
 	return host.Detail{}, unsupported("ask for a unit")
 }
-func (none) Prefetch(...string)                            {}
 func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
 func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }
 func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }

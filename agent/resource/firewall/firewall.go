@@ -82,9 +82,6 @@ func (f *firewall) Triggers() []converge.Trigger {
 	}
 }
 
-// Units implements converge.UnitReader.
-func (f *firewall) Units() []string { return []string{unit} }
-
 // render regenerates the rules if their inputs have changed.
 func (f *firewall) render() error {
 	var e exits

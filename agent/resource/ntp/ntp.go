@@ -92,9 +92,6 @@ func (c *clock) Triggers() []converge.Trigger {
 	return all
 }
 
-// Units implements converge.UnitReader for the most common daemon.
-func (c *clock) Units() []string { return []string{debianChrony.unit} }
-
 // daemon returns the chosen daemon and its unit's state, querying as few units as possible.
 func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 	f := facts{wanted: c.wanted, unwanted: c.unwanted}

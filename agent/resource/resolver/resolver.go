@@ -63,9 +63,6 @@ func (r *resolver) Triggers() []converge.Trigger {
 	return append(all, converge.Trigger{Kind: converge.OnUnit, Name: unit})
 }
 
-// Units implements converge.UnitReader.
-func (r *resolver) Units() []string { return []string{unit} }
-
 // plan holds the steps required on a machine with these facts.
 type plan struct {
 	// record is the file of upstreams; nil where none are known.

@@ -89,9 +89,6 @@ func (s *service) Triggers() []converge.Trigger {
 	return triggers
 }
 
-// Units implements converge.UnitReader.
-func (s *service) Units() []string { return []string{s.want.Name} }
-
 // Check implements converge.Resource.
 func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	set, err := s.files()

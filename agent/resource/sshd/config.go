@@ -99,9 +99,6 @@ func (c *config) Triggers() []converge.Trigger {
 	return triggers
 }
 
-// Units implements converge.UnitReader for the most common unit names.
-func (c *config) Units() []string { return []string{names[0] + ".service", names[0] + ".socket"} }
-
 // render returns the drop-in. The manifest's settings override the defaults.
 func (c *config) render() ([]byte, error) {
 	type line struct{ word, value string }

@@ -69,9 +69,6 @@ func (u *Units) Inspect(_ context.Context, name string) (host.Detail, error) {
 	return host.Detail{Unit: host.Unit{Load: "not-found", Active: "inactive", Sub: "dead"}}, nil
 }
 
-// Prefetch implements host.Units.
-func (u *Units) Prefetch(...string) {}
-
 // Start implements host.Units.
 func (u *Units) Start(ctx context.Context, name string) error {
 	return u.change("start", name, u.activate)
