@@ -1,12 +1,14 @@
 package consensus
 
 import (
+	"archive/zip"
 	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -145,4 +147,27 @@ func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
 			t.Errorf("at level %d bolt ends at entry %d of %d", level, last, i+1)
 		}
 	}
+}
+
+// releasedEntry returns an entry of the log in testdata/crashed-1c7d63c.zip.
+func releasedEntry(index uint64) *raft.Log {
+	data := bytes.Repeat([]byte{byte(index)}, 1000)
+	return &raft.Log{Index: index, Term: 2, Data: data, Extensions: checksum(data)}
+}
+
+// The release's log store wrote these files and was not closed. Entries 1 to 3 are in bolt, and 4 to 9 only in the journal.
+func TestLogOfACrashedReleaseOpensWhole(t *testing.T) {
+	files, err := zip.OpenReader("testdata/crashed-1c7d63c.zip")
+	must(t, err)
+	defer files.Close()
+	dir := t.TempDir()
+	must(t, os.CopyFS(dir, files))
+	s, err := openStorage(dir, 0, hclog.NewNullLogger())
+	must(t, err)
+	defer s.Close()
+	want := map[uint64]*raft.Log{}
+	for i := range uint64(9) {
+		want[i+1] = releasedEntry(i + 1)
+	}
+	checkLog(t, "the upgrade", s.logs.logStore, want)
 }
