@@ -25,7 +25,6 @@ func (n *Node) forward(requests []*raftlogv1.Request) ([]fsm.Result, error) {
 			if len(resp.GetResults()) != len(requests) {
 				return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
 			}
-			n.transport.noteCommit(resp.GetCommitted())
 			return resultsFrom(resp.GetResults()), nil
 		})
 }
@@ -68,7 +67,6 @@ func (n *Node) askReadIndex(verify bool) (uint64, error) {
 		func(ctx context.Context) (uint64, error) { return n.ReadIndexLocal(ctx, verify) },
 		func(ctx context.Context, leader memberv1.MemberServiceClient) (uint64, error) {
 			resp, err := leader.ReadIndex(ctx, &memberv1.ReadIndexRequest{Verify: verify})
-			n.transport.noteCommit(resp.GetCommitted())
 			return resp.GetIndex(), err
 		})
 }
@@ -89,13 +87,4 @@ func (n *Node) joinRound(ctx context.Context, rounds readRounds) (uint64, error)
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-}
-
-// Committed returns the newest entry that this member knows to be committed, or nil if it is no longer in the log.
-func (n *Node) Committed() *memberv1.LogPosition {
-	var entry raft.Log
-	if n.storage.cache.GetLog(n.raft.Load().CommitIndex(), &entry) != nil {
-		return nil
-	}
-	return &memberv1.LogPosition{Index: entry.Index, Term: entry.Term}
 }

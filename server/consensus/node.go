@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// commitTimeout is how often an idle leader tells its followers what is committed. It bounds how stale their DNS answers are.
+// commitTimeout is how often an idle leader tells its followers what is committed. It bounds how stale their DNS answers are, and
+// how long a write through a follower waits to see itself.
 const commitTimeout = 10 * time.Millisecond
 
 // Node is one member of the Raft cluster.
@@ -123,7 +124,7 @@ func (n *Node) start() error {
 	})
 	r.RegisterObserver(observer)
 	n.background.Go(func() { n.leading.trackChanges(notify, observed) })
-	n.background.Go(func() { n.transport.run(n.ctx, network.Consumer(), n.receive) })
+	n.background.Go(func() { n.transport.run(n.ctx, n.receive) })
 	n.background.Go(heartbeats.run)
 	n.background.Go(n.proposer.run)
 	n.background.Go(n.forwarder.run)

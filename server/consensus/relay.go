@@ -7,22 +7,16 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
-
-	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
-
-// maxCommitNotices bounds the notices that wait for Raft. Further ones are dropped, which only costs a commitTimeout.
-const maxCommitNotices = 16
 
 // ownHeader begins the messages that this package makes in place of Raft.
 var ownHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
-// relay sits between Raft and its network transport. It adds what hashicorp/raft has no API for: telling a follower of a
-// commit, starting an election, and knowing which followers answered a recent request. See docs/adr/0011-raft-additions.md.
+// relay sits between Raft and its network transport. It adds what hashicorp/raft has no API for: starting an election, and knowing
+// which followers answered a recent request. See docs/adr/0011-raft-additions.md.
 type relay struct {
 	*raft.NetworkTransport
-	inbox   chan raft.RPC
-	commits chan *memberv1.LogPosition
+	inbox chan raft.RPC
 	// leads reports whether this member is the leader of a follower in a term.
 	leads func(follower raft.ServerID, term uint64) bool
 	// synced waits until the local log is durable: see [overlap].
@@ -36,7 +30,7 @@ type relay struct {
 
 func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID, term uint64) bool, synced func() error) *relay {
 	return &relay{
-		NetworkTransport: network, inbox: make(chan raft.RPC), commits: make(chan *memberv1.LogPosition, maxCommitNotices),
+		NetworkTransport: network, inbox: make(chan raft.RPC),
 		accepted: map[raft.ServerID]progress{}, leads: leads, synced: synced,
 	}
 }
@@ -44,40 +38,14 @@ func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID,
 // Consumer implements raft.Transport.
 func (r *relay) Consumer() <-chan raft.RPC { return r.inbox }
 
-// noteCommit passes on what the leader said is committed. Leaders of older releases say nothing.
-func (r *relay) noteCommit(p *memberv1.LogPosition) {
-	select {
-	case r.commits <- p:
-	default:
-	}
-}
-
-// run passes incoming requests to receive until ctx ends. Once an entry that is known to be committed has arrived, it gives Raft the
-// empty AppendEntries request that the leader would send after commitTimeout. Raft checks its index and term as usual.
-func (r *relay) run(ctx context.Context, incoming <-chan raft.RPC, receive func(raft.RPC)) {
-	var commit *memberv1.LogPosition
-	last := &raft.AppendEntriesRequest{}
+// run passes incoming requests to receive until ctx ends.
+func (r *relay) run(ctx context.Context, receive func(raft.RPC)) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case rpc := <-incoming:
-			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				last = req
-			}
+		case rpc := <-r.NetworkTransport.Consumer():
 			receive(rpc)
-		case p := <-r.commits:
-			if p.GetIndex() > commit.GetIndex() {
-				commit = p
-			}
-		}
-		arrived := commit.GetTerm() == last.Term && commit.GetIndex() <= last.PrevLogEntry+uint64(len(last.Entries))
-		if arrived && commit.GetIndex() > last.LeaderCommitIndex {
-			r.inject(ctx, &raft.AppendEntriesRequest{
-				RPCHeader: last.RPCHeader, Term: last.Term,
-				PrevLogEntry: commit.GetIndex(), PrevLogTerm: commit.GetTerm(), LeaderCommitIndex: commit.GetIndex(),
-			})
-			commit = nil
 		}
 	}
 }

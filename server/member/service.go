@@ -25,7 +25,6 @@ type Consensus interface {
 	TransferLocal(ctx context.Context, to string) error
 	RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Version, error)
 	Status() *provisionrv1.MemberStatus
-	Committed() *memberv1.LogPosition
 }
 
 // Sessions are the agents connected to this member. Exec, Verify and Ask are never forwarded to another member.
@@ -67,7 +66,7 @@ func (s *Service) Propose(ctx context.Context, req *memberv1.ProposeRequest) (*m
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.ProposeResponse{Results: results, Committed: s.consensus.Committed()}, nil
+	return &memberv1.ProposeResponse{Results: results}, nil
 }
 
 // ReadIndex implements MemberService.
@@ -76,7 +75,7 @@ func (s *Service) ReadIndex(ctx context.Context, req *memberv1.ReadIndexRequest)
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.ReadIndexResponse{Index: index, Committed: s.consensus.Committed()}, nil
+	return &memberv1.ReadIndexResponse{Index: index}, nil
 }
 
 // AddServer implements MemberService.

@@ -74,7 +74,7 @@ func (x *ProposeRequest) GetRequests() []*v1.Request {
 type ProposeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Results []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// The newest committed log entry, so that the caller can apply it without waiting for the leader's next Raft message.
+	// The newest committed log entry. Only servers of feature level 5 set and use it.
 	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -295,7 +295,7 @@ func (x *ReadIndexRequest) GetVerify() bool {
 type ReadIndexResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The newest committed log entry.
+	// The newest committed log entry. Only servers of feature level 5 set and use it.
 	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
