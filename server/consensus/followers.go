@@ -7,9 +7,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxHold bounds how long replication to an unreachable follower is suspended at a time.
-const maxHold = time.Minute
-
 // progress has the numbers of the newest requests that a follower has accepted.
 type progress struct {
 	// any includes heartbeats, which a follower accepts whatever the state of its log and disk.
@@ -25,14 +22,7 @@ func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft
 	if err == nil && !heartbeat {
 		err = r.synced()
 	}
-	switch {
-	case err != nil && !heartbeat:
-		// Each failure doubles Raft's pause, up to 10 s, which a follower that is back would have to sit out. So an outage counts as
-		// one failure, which is reported when a heartbeat gets through again.
-		ctx, cancel := context.WithTimeout(context.Background(), maxHold)
-		defer cancel()
-		poll(ctx, 2*commitTimeout, func() bool { return r.progressOf(id).any > number || !r.leads(id, req.Term) })
-	case err == nil && resp.Success:
+	if err == nil && resp.Success {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		p := r.accepted[id]

@@ -126,11 +126,6 @@ func (n *Node) IsLeader() bool {
 	return term != nil
 }
 
-func (n *Node) leads(follower raft.ServerID, term uint64) bool {
-	r := n.raft.Load()
-	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && n.suffrage(string(follower)) >= 0
-}
-
 // VerifyLeader confirms with a majority that this member leads.
 func (n *Node) VerifyLeader(ctx context.Context) error {
 	term, _ := n.leading.now()

@@ -86,7 +86,7 @@ func (n *Node) start() error {
 	})
 	overlap := &n.storage.logs.overlap
 	overlap.allowed, overlap.fatal = n.needsFollowers, n.stop
-	n.transport = newRelay(network, n.leads, overlap.wait)
+	n.transport = newRelay(network, overlap.wait)
 	notify := make(chan bool)
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Name)

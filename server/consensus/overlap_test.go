@@ -54,7 +54,7 @@ func TestNothingPassesAnOverlappedSync(t *testing.T) {
 				l.overlap.allowed, l.overlap.fatal = func() bool { return true }, func(err error) { fatal = err }
 				network := raft.NewNetworkTransport(pipes{alpn.NewQueue(address("a"))}, 0, time.Minute, t.Output())
 				defer network.Close()
-				r := newRelay(network, func(raft.ServerID, uint64) bool { return false }, l.overlap.wait)
+				r := newRelay(network, l.overlap.wait)
 
 				disk, done := make(chan error), make(chan error, 1)
 				must(t, l.overlap.run(entries, func() error { return <-disk }))

@@ -17,8 +17,6 @@ var ownHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 type relay struct {
 	*raft.NetworkTransport
 	inbox chan raft.RPC
-	// leads reports whether this member is the leader of a follower in a term.
-	leads func(follower raft.ServerID, term uint64) bool
 	// synced waits until the local log is durable: see [overlap].
 	synced func() error
 
@@ -28,11 +26,8 @@ type relay struct {
 	accepted map[raft.ServerID]progress
 }
 
-func newRelay(network *raft.NetworkTransport, leads func(follower raft.ServerID, term uint64) bool, synced func() error) *relay {
-	return &relay{
-		NetworkTransport: network, inbox: make(chan raft.RPC),
-		accepted: map[raft.ServerID]progress{}, leads: leads, synced: synced,
-	}
+func newRelay(network *raft.NetworkTransport, synced func() error) *relay {
+	return &relay{NetworkTransport: network, inbox: make(chan raft.RPC), accepted: map[raft.ServerID]progress{}, synced: synced}
 }
 
 // Consumer implements raft.Transport.
