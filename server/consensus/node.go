@@ -37,10 +37,8 @@ type Node struct {
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
-	// proposer batches requests into log entries, and forwarder into calls to the leader.
-	proposer, forwarder *proposer
-	// Only the rounds of verifiedReads have the leader confirm that it still leads.
-	reads, verifiedReads readRounds
+	// proposer batches requests into log entries.
+	proposer *proposer
 
 	// ctx ends when the node closes. It bounds the callbacks that Raft makes without a context.
 	ctx        context.Context
@@ -99,8 +97,7 @@ func (n *Node) start() error {
 	conf.NoLegacyTelemetry = true
 
 	n.leading = newLeading(n)
-	n.proposer, n.forwarder = newProposer(n, n.appendEntry), newProposer(n, n.forward)
-	n.reads, n.verifiedReads = make(readRounds), make(readRounds)
+	n.proposer = newProposer(n)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
 	heartbeats := newHeartbeatGate(n)
@@ -127,9 +124,6 @@ func (n *Node) start() error {
 	n.background.Go(func() { n.transport.run(n.ctx, n.receive) })
 	n.background.Go(heartbeats.run)
 	n.background.Go(n.proposer.run)
-	n.background.Go(n.forwarder.run)
-	n.background.Go(func() { n.serveReads(n.reads, false) })
-	n.background.Go(func() { n.serveReads(n.verifiedReads, true) })
 	n.background.Go(n.detectLeaderCrash)
 	n.background.Go(n.manageVotes)
 	n.background.Go(n.snapshotEarly)

@@ -49,9 +49,27 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 		if n.Leader() == n.config.Name {
 			return n.proposer.submit(ctx, requests)
 		}
-		awaitTermEnd(ctx)
-		return n.forwarder.submit(ctx, requests)
+		if awaitTermEnd(ctx); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		return n.forward(ctx, requests)
 	})
+}
+
+// forward sends requests to the leader once.
+func (n *Node) forward(ctx context.Context, requests []*raftlogv1.Request) ([]fsm.Result, error) {
+	return callLeader(ctx, n,
+		func(ctx context.Context) ([]fsm.Result, error) { return n.proposer.submit(ctx, requests) },
+		func(ctx context.Context, leader memberv1.MemberServiceClient) ([]fsm.Result, error) {
+			resp, err := leader.Propose(ctx, &memberv1.ProposeRequest{Requests: requests})
+			if err != nil {
+				return nil, err
+			}
+			if len(resp.GetResults()) != len(requests) {
+				return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
+			}
+			return resultsFrom(resp.GetResults()), nil
+		})
 }
 
 // Do commits one command for a caller and waits until the local state has it. An empty request id is filled in. It
@@ -226,6 +244,9 @@ func callLeader[T any](ctx context.Context, n *Node,
 			}
 			select {
 			case <-ctx.Done():
+				return
+			case <-n.ctx.Done():
+				cancel()
 				return
 			case <-changed:
 			}

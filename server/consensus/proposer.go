@@ -42,22 +42,18 @@ type outcome struct {
 	err     error
 }
 
-// sender commits one batch.
-type sender func([]*raftlogv1.Request) ([]fsm.Result, error)
-
 // proposer collects the requests of concurrent callers into batches and sends one batch at a time. A log entry costs as much as about
 // ten requests, and Raft sends a follower one message at a time, so more batches in flight would lower the throughput.
 type proposer struct {
 	node   *Node
-	send   sender
 	queue  chan *proposal
 	queued atomic.Int64
 	// busy is held while a batch is in flight, or to keep further ones back.
 	busy *semaphore.Weighted
 }
 
-func newProposer(n *Node, send sender) *proposer {
-	return &proposer{node: n, send: send, queue: make(chan *proposal, maxQueued), busy: semaphore.NewWeighted(1)}
+func newProposer(n *Node) *proposer {
+	return &proposer{node: n, queue: make(chan *proposal, maxQueued), busy: semaphore.NewWeighted(1)}
 }
 
 // submit commits the requests and returns their results. It passes Raft's errors on unwrapped.
@@ -138,7 +134,7 @@ func (p *proposer) commit(batch []*proposal) {
 	for _, b := range batch {
 		requests = append(requests, b.requests...)
 	}
-	results, err := p.send(requests)
+	results, err := p.node.appendEntry(requests)
 	for _, b := range batch {
 		if err != nil {
 			b.done <- outcome{err: err}

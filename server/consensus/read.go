@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -20,15 +21,13 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 		ctx, cancel = context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 	}
-	index, err := untilAnswered(ctx, n, readTimeout, "read", func(ctx context.Context) (uint64, error) {
-		switch {
-		case c == provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE:
-			return n.joinRound(ctx, n.verifiedReads)
-		case n.Leader() == n.config.Name:
-			return n.ReadIndexLocal(ctx, false)
-		}
-		return n.joinRound(ctx, n.reads)
-	})
+	verify := c == provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE
+	index, err := toLeader(ctx, n, readTimeout, "read",
+		func(ctx context.Context) (uint64, error) { return n.ReadIndexLocal(ctx, verify) },
+		func(ctx context.Context, leader memberv1.MemberServiceClient) (uint64, error) {
+			resp, err := leader.ReadIndex(ctx, &memberv1.ReadIndexRequest{Verify: verify})
+			return resp.GetIndex(), err
+		})
 	if errs.Is(err, errs.Timeout) {
 		// Timeout means an unknown outcome, which a read does not have.
 		return errs.New(errs.Unavailable, "cannot read: the leader does not answer in time: %w", err).
