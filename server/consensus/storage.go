@@ -28,9 +28,6 @@ const (
 	// keptSnapshots is how many snapshots are kept.
 	keptSnapshots = 2
 
-	// A disk with roomyBytes to spare is not checked again for roomyFor, which saves every write a system call.
-	roomyBytes, roomyFor = 1 << 30, 100 * time.Millisecond
-
 	// lockTimeout is how long another process may keep the files.
 	lockTimeout = time.Second
 
@@ -213,15 +210,8 @@ type guardedLog struct {
 	truncated atomic.Bool
 	// closing is closed when the node closes.
 	closing <-chan struct{}
-	// space is the latest measurement.
-	space atomic.Pointer[freeSpace]
 	// failed is why the last write failed; nil after one that succeeded.
 	failed atomic.Pointer[errs.Error]
-}
-
-type freeSpace struct {
-	free uint64
-	at   time.Time
 }
 
 func (l *guardedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
@@ -280,11 +270,7 @@ func (l *guardedLog) append(entries []*raft.Log) error {
 
 // full returns why entries are refused now, or nil.
 func (l *guardedLog) full() *errs.Error {
-	if last := l.space.Load(); last != nil && last.free-min(last.free, roomyBytes) > l.minFree && time.Since(last.at) < roomyFor {
-		return nil
-	}
 	free, err := freeBytes(l.dir)
-	l.space.Store(&freeSpace{free, time.Now()})
 	if err != nil || free >= l.minFree {
 		return nil
 	}
