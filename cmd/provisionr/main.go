@@ -7,9 +7,9 @@ package main
 import (
 	"os"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
 func main() {
-	os.Exit(run(cli.System(), os.Args[1:]))
+	os.Exit(run(render.System(), os.Args[1:]))
 }

@@ -6,10 +6,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-func run(s cli.Streams, args []string) int {
+func run(s render.Streams, args []string) int {
 	server := &cobra.Command{
 		Use: "server", Aliases: []string{"dev"}, Hidden: true, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {

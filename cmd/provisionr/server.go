@@ -4,11 +4,12 @@ package main
 
 import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
 	"github.com/provisionr/provisionr/server/provider/local"
 )
 
-func run(s cli.Streams, args []string) int {
+func run(s render.Streams, args []string) int {
 	if len(args) > 0 && args[0] == local.InitCommand {
 		return local.Init(args[1:])
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
 // stalledInput interrupts the command that reads it, and gives nothing until the test ends.
@@ -28,7 +29,7 @@ func TestInterruptEndsTheWaitForInput(t *testing.T) {
 	newFake(t).addContext(t, path)
 	for _, line := range []string{"validate -f -", "plan -f -", "apply --yes -f -", "secret set key -", "exec --stdin all -- cat"} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		root := cli.New(cli.Streams{In: stalledInput{interrupt, t.Context().Done()}, Out: io.Discard, Err: io.Discard})
+		root := cli.New(render.Streams{In: stalledInput{interrupt, t.Context().Done()}, Out: io.Discard, Err: io.Discard})
 		root.SetArgs(strings.Fields(line))
 		if err := root.ExecuteContext(ctx); err == nil || !strings.HasSuffix(err.Error(), "exit status 130") {
 			t.Errorf("%s: got %v, want exit status 130", line, err)

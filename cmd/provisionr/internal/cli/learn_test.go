@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/contexts"
 )
 
@@ -39,7 +40,7 @@ func TestTheOnlyServerOfTheContextIsGone(t *testing.T) {
 	run := func() {
 		t.Helper()
 		var out, talk bytes.Buffer
-		root := cli.New(cli.Streams{In: strings.NewReader(""), Out: &out, Err: &talk})
+		root := cli.New(render.Streams{In: strings.NewReader(""), Out: &out, Err: &talk})
 		root.SetArgs([]string{"cluster", "info"})
 		if err := root.ExecuteContext(t.Context()); err != nil {
 			t.Fatalf("%v\n%s", err, talk.String())

@@ -4,35 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/access"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/cluster"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/machine"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/network"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/pool"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-// exit is an error that sets the exit code without printing a message.
-type exit int
-
-func (e exit) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
-
-// Exit codes, other than 0 and those of remote commands.
-const (
-	exitError       exit = 1
-	exitChanges     exit = 2
-	exitInterrupted exit = 130
-	exitNotRun      exit = 255
-)
-
 // New returns the root command with all client commands, plus the commands in more.
-func New(s Streams, more ...*cobra.Command) *cobra.Command {
-	o := &options{streams: s}
+func New(s render.Streams, more ...*cobra.Command) *cobra.Command {
+	o := &session.Options{Streams: s}
 	root := &cobra.Command{
 		Use:   "provisionr",
 		Short: "Keep pools of machines alike, and prove it",
@@ -63,24 +56,30 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		return errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see %s --help", cmd.CommandPath())
 	})
 	flags := root.PersistentFlags()
-	flags.StringVar(&o.context, "context", os.Getenv("PROVISIONR_CONTEXT"), "context to use (default: $PROVISIONR_CONTEXT or the current context)")
-	flags.StringSliceVar(&o.servers, "server", nil, "servers to use instead of the context's, as HOST:PORT")
+	flags.StringVar(&o.Context, "context", os.Getenv("PROVISIONR_CONTEXT"), "context to use (default: $PROVISIONR_CONTEXT or the current context)")
+	flags.StringSliceVar(&o.Servers, "server", nil, "servers to use instead of the context's, as HOST:PORT")
 	root.AddGroup(&cobra.Group{ID: "main", Title: "Pools and machines:"}, &cobra.Group{ID: "cluster", Title: "Cluster and access:"})
-	for _, c := range []func(*options) *cobra.Command{
-		newPlan, newApply, newRollout, newWorkflow, newDiff, newGet, newDescribe, newDelete, newScale, newVerify, newReach, newEvents, newExec, newSSH, newConsole, newMachine, newProvider, newAgents, newAudit, newDNS, newValidate,
-		newWhy, newEdit, newWait, newLogs, newCopy, newInventory, newExplain,
+	for _, c := range []func(*session.Options) *cobra.Command{
+		pool.NewPlan, pool.NewApply, pool.NewDiff, pool.NewEdit, pool.NewScale, pool.NewDelete, pool.NewValidate,
+		pool.NewRollout, pool.NewWait, pool.NewDescribe, pool.NewVerify, pool.NewWhy,
+		object.NewGet, object.NewEvents, object.NewExplain, workflow.New, network.NewDNS, network.NewReach,
+		machine.New, machine.NewExec, machine.NewLogs, machine.NewCopy, machine.NewSSH, machine.NewConsole, machine.NewInventory,
+		cluster.NewProvider, cluster.NewAgents, cluster.NewAudit,
 	} {
 		add(root, "main", c(o))
 	}
-	for _, c := range []func(*options) *cobra.Command{newCluster, newVPN, newSecret, newToken, newUser, newLogin, newLogout, newWhoami, newContext} {
+	for _, c := range []func(*session.Options) *cobra.Command{
+		cluster.New, network.NewVPN,
+		access.NewSecret, access.NewToken, access.NewUser, access.NewLogin, access.NewLogout, access.NewWhoami, access.NewContext,
+	} {
 		add(root, "cluster", c(o))
 	}
 	for _, c := range more {
 		add(root, "cluster", c)
 	}
-	root.AddCommand(newSchema(o), newVersion(o), newSupport(o), newMan())
-	o.completeFlags(root)
-	_ = root.RegisterFlagCompletionFunc("context", completeContexts) // The flag is defined above.
+	root.AddCommand(pool.NewSchema(o), newVersion(o), cluster.NewSupport(o), newMan())
+	object.CompleteFlags(o, root)
+	_ = root.RegisterFlagCompletionFunc("context", object.CompleteContexts) // The flag is defined above.
 	return root
 }
 
@@ -91,7 +90,7 @@ func add(root *cobra.Command, group string, c *cobra.Command) {
 
 // Main runs the root command with the arguments, and returns the exit code. The first interrupt cancels the command's
 // context; a second one kills the process.
-func Main(root *cobra.Command, s Streams, args []string) int {
+func Main(root *cobra.Command, s render.Streams, args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop)
@@ -99,49 +98,25 @@ func Main(root *cobra.Command, s Streams, args []string) int {
 	root.Version = version.Version
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
-	var code exit
+	var code session.Exit
 	if errors.As(err, &code) {
 		return int(code)
 	}
 	if err != nil {
-		printError(s.Err, err)
-		return int(exitError)
+		render.PrintError(s.Err, err)
+		return int(session.ExitError)
 	}
 	return 0
 }
 
-// printError prints an error and its hint.
-func printError(w io.Writer, err error) {
-	var problems spec.Problems
-	if errors.As(err, &problems) {
-		fmt.Fprintln(w, problems.Error())
-		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", counted(len(problems), "problem"))
-		return
+func newVersion(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "version",
+		Short: "Print the version of this program",
+		Args:  cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			fmt.Fprintf(o.Streams.Out, "provisionr %s\n", version.Version)
+			return nil
+		},
 	}
-	var caused failuresError
-	if errors.As(err, &caused) {
-		writeFailures(w, caused.failures...)
-	}
-	if strings.HasPrefix(err.Error(), "unknown command") {
-		err = errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see provisionr --help")
-	}
-	fmt.Fprintf(w, "provisionr: %s\n", strings.TrimSpace(err.Error()))
-	if hint := errs.HintOf(err); hint != "" {
-		fmt.Fprintf(w, "hint: %s\n", hint)
-	}
-}
-
-// counted writes "1 problem" or "2 problems".
-func counted(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// group is a command that only has commands below it.
-func group(use, short string, commands ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
-	c.AddCommand(commands...)
-	return c
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){
-		"provisionr": func() { os.Exit(cli.Main(cli.New(cli.System()), cli.System(), os.Args[1:])) },
+		"provisionr": func() { os.Exit(cli.Main(cli.New(render.System()), render.System(), os.Args[1:])) },
 	})
 }
 
@@ -48,7 +49,7 @@ func TestInterruptStopsOnlyTheWatching(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	out := &trigger{text: "stuck-1 pending", fire: interrupt}
 	var talk bytes.Buffer
-	root := cli.New(cli.Streams{In: strings.NewReader(stuck), Out: out, Err: &talk})
+	root := cli.New(render.Streams{In: strings.NewReader(stuck), Out: out, Err: &talk})
 	root.SetArgs([]string{"apply", "--yes", "-f", "-"})
 	err := root.ExecuteContext(ctx)
 	if err == nil || err.Error() != "exit status 130" || !strings.Contains(talk.String(), "stopped watching stuck: the change continues in the background") {

@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
 // runs is the workflow service of the fake server.
@@ -54,9 +55,9 @@ func serveRun(t *testing.T, revisions ...*provisionrv1.WorkflowRun) *runs {
 	return &f.runs
 }
 
-func workflow(ctx context.Context, args ...string) (string, error) {
+func runWorkflow(ctx context.Context, args ...string) (string, error) {
 	var out bytes.Buffer
-	root := cli.New(cli.Streams{Out: &out, Err: io.Discard})
+	root := cli.New(render.Streams{Out: &out, Err: io.Discard})
 	root.SetArgs(append([]string{"workflow"}, args...))
 	err := root.ExecuteContext(ctx)
 	return out.String(), err
@@ -66,7 +67,7 @@ func TestSignalDuringTheStartCancelsTheRun(t *testing.T) {
 	server := serveRun(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	server.starting = interrupt
-	if _, err := workflow(ctx, "run", "patch", "--follow", "--cancel-on-signal"); fmt.Sprint(err) != "exit status 3" {
+	if _, err := runWorkflow(ctx, "run", "patch", "--follow", "--cancel-on-signal"); fmt.Sprint(err) != "exit status 3" {
 		t.Errorf("got %v, want exit status 3", err)
 	}
 	if len(server.steered) != 1 || server.steered[0] != "cancel patch-1" {
@@ -76,7 +77,7 @@ func TestSignalDuringTheStartCancelsTheRun(t *testing.T) {
 
 func TestWorkflowStartRequest(t *testing.T) {
 	server := serveRun(t)
-	_, err := workflow(t.Context(), "run", "patch", "--detach", "-p", `flags=a=1,b="2"`)
+	_, err := runWorkflow(t.Context(), "run", "patch", "--detach", "-p", `flags=a=1,b="2"`)
 	if req := server.startRequest; err != nil || req.GetParameters()["flags"] != `a=1,b="2"` || req.GetKey() == "" {
 		t.Errorf("got %v, %v; want the value as typed, and a key that makes a retry safe", req, err)
 	}
@@ -85,7 +86,7 @@ func TestWorkflowStartRequest(t *testing.T) {
 func TestWorkflowExitCodes(t *testing.T) {
 	for state, code := range map[string]int{"failed": 1, "rejected": 3, "expired": 3, "cancelled": 3} {
 		serveRun(t, &provisionrv1.WorkflowRun{State: state, Ended: timestamppb.Now()})
-		if _, err := workflow(t.Context(), "run", "patch"); fmt.Sprint(err) != fmt.Sprint("exit status ", code) {
+		if _, err := runWorkflow(t.Context(), "run", "patch"); fmt.Sprint(err) != fmt.Sprint("exit status ", code) {
 			t.Errorf("%s: got %v, want exit status %d", state, err, code)
 		}
 	}
@@ -95,7 +96,7 @@ func TestFollowPrintsEachLineOfAMovingLogOnce(t *testing.T) {
 	serveRun(t,
 		&provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "job", Output: "a\nb"}}},
 		&provisionrv1.WorkflowRun{State: "succeeded", Ended: timestamppb.Now(), Steps: []*provisionrv1.StepRun{{Name: "job", Output: "b\nc"}}})
-	out, err := workflow(t.Context(), "logs", "patch-1", "--follow")
+	out, err := runWorkflow(t.Context(), "logs", "patch-1", "--follow")
 	if want := "step job begins\njob: a\njob: b\nrun patch-1 is running\njob: c\nrun patch-1 succeeded\n"; err != nil || out != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
@@ -107,7 +108,7 @@ func TestShowARun(t *testing.T) {
 		Spec:  &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{{Name: "update"}, {Name: "tell"}}},
 		Steps: []*provisionrv1.StepRun{{Name: "update", State: "running", Machines: []*provisionrv1.MachineRun{{Name: "web-1", State: "waiting"}}}},
 	})
-	out, err := workflow(t.Context(), "show", "patch-1")
+	out, err := runWorkflow(t.Context(), "show", "patch-1")
 	if want := "run patch-1 is running\n  update    running\n    web-1   waiting\n  tell      pending\n"; err != nil || out != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
@@ -126,7 +127,7 @@ func (r *runs) GetWorkflowFiles(_ *provisionrv1.GetWorkflowFilesRequest, stream 
 func TestFileCollectedTwiceIsSavedTwice(t *testing.T) {
 	serveRun(t)
 	dir := t.TempDir()
-	if _, err := workflow(t.Context(), "files", "patch-1", "--into", dir); err != nil {
+	if _, err := runWorkflow(t.Context(), "files", "patch-1", "--into", dir); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"app.conf": "before", "app.conf.~2~": "after"} {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -13,7 +13,7 @@ import (
 )
 
 // saveAdmin writes the first administrator's credentials to dir and makes them the current context of the command line, if it can.
-func saveAdmin(dir, name, address string, c server.Credentials, s cli.Streams) error {
+func saveAdmin(dir, name, address string, c server.Credentials, s render.Streams) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return errs.New(errs.Internal, "cannot save the administrator's credentials: %w", err)
 	}
@@ -36,7 +36,7 @@ func saveAdmin(dir, name, address string, c server.Credentials, s cli.Streams) e
 }
 
 // useAdmin makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
-func useAdmin(dir, name, address string, s cli.Streams) {
+func useAdmin(dir, name, address string, s render.Streams) {
 	if err := selectAdmin(dir, name, address); err != nil {
 		fmt.Fprintf(s.Err, "cannot save a context for this cluster (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
 	}

@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // runChildren runs each server of a development cluster as a child process until ctx ends. Program is this executable.
-func (f *devFlags) runChildren(ctx context.Context, s cli.Streams, program string) error {
+func (f *devFlags) runChildren(ctx context.Context, s render.Streams, program string) error {
 	children := newSupervisor(s, program)
 	running, stop := context.WithCancel(ctx)
 	defer children.wait()

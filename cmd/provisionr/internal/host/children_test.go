@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -22,7 +23,7 @@ import (
 func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("REAL_PROVISIONR") != "":
-		s := cli.System()
+		s := render.System()
 		os.Exit(cli.Main(NewRoot(s), s, os.Args[1:]))
 	case os.Getenv("PLAY_SERVER") == "":
 		os.Exit(m.Run())
@@ -93,7 +94,7 @@ func dev(t *testing.T, data, play string) error {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- f.runChildren(ctx, cli.Streams{Out: io.Discard, Err: io.Discard}, self) }()
+	go func() { ended <- f.runChildren(ctx, render.Streams{Out: io.Discard, Err: io.Discard}, self) }()
 	err = await(ctx, ended, func() bool { return exists(f.file("ready")) })
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/agentdir"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
@@ -43,7 +43,7 @@ type devFlags struct {
 }
 
 // NewDev returns the command `dev` with `dev down`.
-func NewDev(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+func NewDev(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := devFlags{kinds: kinds}
 	cmd := &cobra.Command{
 		Use:   "dev",
@@ -75,7 +75,7 @@ The admin credentials become the current context. The file DATA/ready appears on
 	return cmd
 }
 
-func (f *devFlags) run(ctx context.Context, s cli.Streams) error {
+func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 	if f.servers < 1 || f.servers > maxServers {
 		return errs.New(errs.Invalid, "--servers: %d is not a number from 1 to %d", f.servers, maxServers)
 	}
@@ -203,7 +203,7 @@ func (f *devFlags) file(name string) string { return filepath.Join(f.data, name)
 func (f *devFlags) api() string { return "127.0.0.1:" + strconv.Itoa(int(f.port)) }
 
 // announceReady writes the settings and ready files for scripts, and prints the cluster's addresses.
-func (f *devFlags) announceReady(s cli.Streams) error {
+func (f *devFlags) announceReady(s render.Streams) error {
 	dns := cmp.Or(f.gateway(), "127.0.0.1")
 	settings := fmt.Sprintf("CLUSTER=%s\nDOMAIN=%s\nDNS_ADDRESS=%s\nDNS_PORT=%d\nCONSOLE=https://%s/\n", f.name, f.domain, dns, f.dnsPort, f.api())
 	for _, file := range []struct{ name, text string }{{"dev.env", settings}, {"ready", version.Version + "\n"}} {

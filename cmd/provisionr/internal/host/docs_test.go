@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/spf13/cobra"
-
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 )
 
 var (
@@ -48,7 +47,7 @@ func TestDocsNameCommandsThatExist(t *testing.T) {
 
 // parseCommand checks a command line without running it. Prose may name a command and leave out all of its arguments.
 func parseCommand(words []string) error {
-	cmd, args, err := NewRoot(cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}).Find(words)
+	cmd, args, err := NewRoot(render.Streams{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}).Find(words)
 	if err != nil {
 		return err
 	}

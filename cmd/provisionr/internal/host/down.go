@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
@@ -25,7 +25,7 @@ import (
 // stopTimeout is how long the servers may take to stop before they are killed.
 const stopTimeout = 20 * time.Second
 
-func newDown(s cli.Streams) *cobra.Command {
+func newDown(s render.Streams) *cobra.Command {
 	var data string
 	cmd := &cobra.Command{
 		Use:   "down",
@@ -75,7 +75,7 @@ func checkData(data string) error {
 }
 
 // removeData removes the cluster's files, and then the directory if it is empty. It refuses if anything is mounted inside.
-func removeData(data string, s cli.Streams) error {
+func removeData(data string, s render.Streams) error {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return errs.New(errs.Internal, "cannot list the mounts: %w", err)
@@ -100,7 +100,7 @@ func removeData(data string, s cli.Streams) error {
 }
 
 // down removes a cluster, whether it is running, stopped or partly removed.
-func down(ctx context.Context, data string, s cli.Streams) error {
+func down(ctx context.Context, data string, s render.Streams) error {
 	if err := checkData(data); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func runsCluster(pid int, data string) bool {
 }
 
 // cleanHost removes what providers made on this host.
-func cleanHost(ctx context.Context, data string, s cli.Streams) error {
+func cleanHost(ctx context.Context, data string, s render.Streams) error {
 	identities := globIn(data, "s*", "identity", "member.json")
 	for _, file := range identities {
 		cluster, err := clusterOf(file)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -23,7 +23,7 @@ func TestDownRemovesOnlyACluster(t *testing.T) {
 		}
 	}
 	run := func(data string) error {
-		cmd := newDown(cli.Streams{Out: io.Discard, Err: io.Discard})
+		cmd := newDown(render.Streams{Out: io.Discard, Err: io.Discard})
 		cmd.SetArgs([]string{"--data", data})
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		return cmd.ExecuteContext(t.Context())
@@ -58,7 +58,7 @@ func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 	if err := os.CopyFS(dir, fstest.MapFS{"a[1]/" + pidFile: {}, "a[1]/s1/log": {}, "a1/s1/log": {}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := down(t.Context(), dir+"/a[1]", cli.Streams{Out: io.Discard, Err: io.Discard}); err != nil {
+	if err := down(t.Context(), dir+"/a[1]", render.Streams{Out: io.Discard, Err: io.Discard}); err != nil {
 		t.Fatal(err)
 	}
 	if own, other := exists(dir+"/a[1]"), exists(dir+"/a1/s1/log"); own || !other {

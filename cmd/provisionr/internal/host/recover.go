@@ -11,14 +11,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/access"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
 )
 
 // repair holds the flags of the commands that work on a server's data directory.
 type repair struct {
-	streams cli.Streams
+	streams render.Streams
 	data    string
 	yes     bool
 }
@@ -53,7 +55,7 @@ func (r *repair) withOffline(do func(o *server.Offline) error) error {
 	return errors.Join(do(o), o.Close())
 }
 
-func newRecover(s cli.Streams) *cobra.Command {
+func newRecover(s render.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	return r.flags(&cobra.Command{
 		Use:   "recover",
@@ -83,7 +85,7 @@ and stop if they ever return. Machines and agents are not affected.`,
 						WithHint("if a majority can run, just start this server and nothing is lost; otherwise stop all servers first")
 				}
 				r.printf("%s will be removed from the cluster, and changes that had not reached this server will be lost", strings.Join(others, ", "))
-				if err := cli.Confirm(cmd.Context(), s, r.yes, "are they permanently lost, and is this the server with the highest number?"); err != nil {
+				if err := session.Confirm(cmd.Context(), s, r.yes, "are they permanently lost, and is this the server with the highest number?"); err != nil {
 					return err
 				}
 				if err := o.GoAlone(); err != nil {
@@ -96,7 +98,7 @@ and stop if they ever return. Machines and agents are not affected.`,
 	})
 }
 
-func newRestore(s cli.Streams) *cobra.Command {
+func newRestore(s render.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	var identity string
 	cmd := r.flags(&cobra.Command{
@@ -124,7 +126,7 @@ start. The old servers must stay off, or two clusters would manage the same mach
 				r.printf("changes after the snapshot (saved %s) will be lost; machines created since then are deleted an hour after the start",
 					info.ModTime().Local().Format("2006-01-02 15:04:05"))
 			}
-			if err := cli.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
+			if err := session.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
 				return err
 			}
 			name, err := server.Restore(r.data, identity, file, r.log())
@@ -139,7 +141,7 @@ start. The old servers must stay off, or two clusters would manage the same mach
 	return cmd
 }
 
-func newMoved(s cli.Streams) *cobra.Command {
+func newMoved(s render.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	return r.flags(&cobra.Command{
 		Use:   "moved NAME=HOST...",
@@ -166,7 +168,7 @@ If only one server moves, just start it with its new --advertise.`,
 				if len(missing) > 0 {
 					r.printf("%s: address unchanged", strings.Join(missing, ", "))
 				}
-				if err := cli.Confirm(cmd.Context(), s, r.yes, "record these addresses? No data is lost."); err != nil {
+				if err := session.Confirm(cmd.Context(), s, r.yes, "record these addresses? No data is lost."); err != nil {
 					return err
 				}
 				if err := o.Moved(hosts); err != nil {
@@ -179,7 +181,7 @@ If only one server moves, just start it with its new --advertise.`,
 	})
 }
 
-func newAdmin(s cli.Streams) *cobra.Command {
+func newAdmin(s render.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	var out string
 	cmd := r.flags(&cobra.Command{
@@ -206,10 +208,10 @@ unless you revoke them with "provisionr user revoke-cert" or delete the user fir
 			if err != nil {
 				return err
 			}
-			if err := cli.Confirm(cmd.Context(), s, r.yes, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
+			if err := session.Confirm(cmd.Context(), s, r.yes, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
 				return err
 			}
-			return cli.Reinstate(cmd.Context(), s, by, user, out, ownConfig)
+			return access.Reinstate(cmd.Context(), s, by, user, out, ownConfig)
 		},
 	})
 	cmd.Flags().StringVar(&out, "out", "", "directory for the files (default: admin in the data directory)")

@@ -4,13 +4,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
 // NewRoot returns the complete command line: the client commands of package cli and the commands of this package.
 // Its servers can create providers of the given kinds.
-func NewRoot(s cli.Streams, kinds ...provider.Kind) *cobra.Command {
+func NewRoot(s render.Streams, kinds ...provider.Kind) *cobra.Command {
 	root := cli.New(s, NewServer(s, kinds), NewDev(s, kinds))
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "cluster" {
@@ -20,7 +21,7 @@ func NewRoot(s cli.Streams, kinds ...provider.Kind) *cobra.Command {
 	return root
 }
 
-func newInit(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+func newInit(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := &serverFlags{kinds: kinds, bootstrap: true}
 	return f.register(&cobra.Command{
 		Use:   "init",
@@ -31,7 +32,7 @@ func newInit(s cli.Streams, kinds []provider.Kind) *cobra.Command {
 	})
 }
 
-func newJoin(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+func newJoin(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := &serverFlags{kinds: kinds}
 	cmd := f.register(&cobra.Command{
 		Use:   "join HOST:PORT",

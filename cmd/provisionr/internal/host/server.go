@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/agentdir"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
@@ -48,7 +48,7 @@ type serverFlags struct {
 }
 
 // NewServer returns the command `server`.
-func NewServer(s cli.Streams, kinds []provider.Kind) *cobra.Command {
+func NewServer(s render.Streams, kinds []provider.Kind) *cobra.Command {
 	f := &serverFlags{kinds: kinds}
 	cmd := f.register(&cobra.Command{
 		Use:   "server",
@@ -73,7 +73,7 @@ func (f *serverFlags) registerJoin(cmd *cobra.Command) {
 }
 
 // run runs the server until ctx ends.
-func (f *serverFlags) run(ctx context.Context, s cli.Streams) error {
+func (f *serverFlags) run(ctx context.Context, s render.Streams) error {
 	if f.auditDays < 1 {
 		return errs.New(errs.Invalid, "--audit-days: %d is too short", f.auditDays).WithHint("give at least 1")
 	}
@@ -148,7 +148,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 // readyFile exists while the member serves.
 func (f *serverFlags) readyFile() string { return filepath.Join(f.data, "ready") }
 
-func (f *serverFlags) markReady(s cli.Streams) {
+func (f *serverFlags) markReady(s render.Streams) {
 	if err := os.WriteFile(f.readyFile(), []byte(version.Version+"\n"), 0o600); err != nil {
 		fmt.Fprintf(s.Err, "cannot write the ready file: %v\n", err)
 	}
@@ -160,7 +160,7 @@ func (f *serverFlags) joined() bool {
 }
 
 // config turns flags into the configuration of a member.
-func (f *serverFlags) config(s cli.Streams) (server.Config, error) {
+func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 	level := new(slog.LevelVar)
 	c := server.Config{
 		Name: f.name, ClusterName: f.clusterName, Domain: f.domain, DataDir: f.data, Advertise: f.advertise,

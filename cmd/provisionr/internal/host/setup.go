@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/server"
@@ -36,7 +36,7 @@ const setupTimeout = 30 * time.Minute
 // ownSettings matches the lines of settingsFile that setup writes.
 var ownSettings = regexp.MustCompile(`(?m)^PROVISIONR_(FLAGS|JOIN_TOKEN)=.*\n?`)
 
-func newSetup(s cli.Streams) *cobra.Command {
+func newSetup(s render.Streams) *cobra.Command {
 	f := &serverFlags{}
 	cmd := f.register(&cobra.Command{
 		Use:   "setup",
@@ -60,7 +60,7 @@ The service runs as the user provisionr, or as root with --local.`,
 	return cmd
 }
 
-func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s cli.Streams) error {
+func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s render.Streams) error {
 	if !anyFile(rootDropIn) {
 		return errs.New(errs.Unsupported, "cannot set up the service: the package provisionr is not installed").
 			WithHint("install it, or run a server with `provisionr cluster init`")
@@ -98,7 +98,7 @@ func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s cli.Str
 }
 
 // checkSetup fills in the name and address, and refuses what would fail or do harm. A setup that failed may be repeated.
-func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s cli.Streams) error {
+func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 	if f.name == "" {
 		host, _ := os.Hostname() // An empty name is refused below.
 		f.name, _, _ = strings.Cut(strings.ToLower(host), ".")

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
 )
@@ -23,7 +23,7 @@ const restartAfter = time.Second
 
 // supervisor runs servers as child processes and restarts those that exit.
 type supervisor struct {
-	streams  cli.Streams
+	streams  render.Streams
 	program  string
 	children []*child
 	running  sync.WaitGroup
@@ -36,7 +36,7 @@ type child struct {
 	wasReady atomic.Bool
 }
 
-func newSupervisor(s cli.Streams, program string) *supervisor {
+func newSupervisor(s render.Streams, program string) *supervisor {
 	return &supervisor{streams: s, program: program, failed: make(chan error, maxServers)}
 }
 

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
 )
 
-func newOpenBackup(s cli.Streams) *cobra.Command {
+func newOpenBackup(s render.Streams) *cobra.Command {
 	var keyFile, out string
 	cmd := &cobra.Command{
 		Use:   "open-backup FILE",

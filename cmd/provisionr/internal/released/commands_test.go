@@ -8,13 +8,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
 )
 
 // commandLine is provisionr itself.
 func commandLine(in io.Reader, out, talk io.Writer) *cobra.Command {
-	s := cli.Streams{In: in, Out: out, Err: talk}
+	s := render.Streams{In: in, Out: out, Err: talk}
 	return host.NewRoot(s)
 }
 

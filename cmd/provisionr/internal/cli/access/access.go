@@ -1,0 +1,207 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// NewToken returns the command `token`.
+func NewToken(o *session.Options) *cobra.Command {
+	var (
+		user, role string
+		ttl        time.Duration
+		pools      []string
+	)
+	create := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create an API token",
+		Long:  "Create a token that lets its bearer act as a user. The token is printed once and cannot be retrieved later.",
+		Args:  cobra.ExactArgs(1),
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			// An unset shell variable must not produce a token for all pools.
+			if cmd.Flags().Changed("pool") && len(pools) == 0 {
+				return errs.New(errs.Invalid, "--pool is empty").WithHint("name a pool, or omit the flag")
+			}
+			return nil
+		},
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := roleNamed(role)
+			if err != nil {
+				return err
+			}
+			request := &provisionrv1.CreateTokenRequest{Name: args[0], User: user, Role: r, Pools: pools}
+			if ttl > 0 {
+				request.Ttl = durationpb.New(ttl)
+			}
+			made, err := c.Access.CreateToken(ctx, request)
+			if err != nil {
+				return err
+			}
+			if len(made.GetToken().GetPools()) != len(pools) {
+				return errs.New(errs.Unsupported, "cannot restrict the token to pools: the server is too old, so its secret is not shown").
+					WithHint("run `provisionr token delete %s`, and upgrade the servers", args[0])
+			}
+			fmt.Fprintln(o.Streams.Out, made.Secret)
+			return nil
+		}),
+	}
+	create.Flags().StringVar(&user, "user", "", "user to act as (default: yourself)")
+	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; cannot exceed the user's role")
+	create.Flags().StringSliceVar(&pools, "pool", nil, "restrict the token to these pools")
+	create.Flags().DurationVar(&ttl, "ttl", 0, "token lifetime (default: 90 days)")
+	all := object.NewListCommand(o, "list", "List tokens, without their secrets", "tokens")
+	remove := &cobra.Command{
+		Use:               "delete NAME",
+		Short:             "Revoke a token",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "tokens"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if _, err := c.Access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: args[0]}); err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "deleted token %s\n", args[0])
+			return nil
+		}),
+	}
+	return session.Group("token", "Manage API tokens", create, all, o.Asking(remove, "revoke token %s? Everything that uses it loses access at once."))
+}
+
+func roleNamed(name string) (provisionrv1.Role, error) {
+	values := provisionrv1.Role_ROLE_VIEWER.Descriptor().Values()
+	for i := range values.Len() {
+		if v := values.Get(i); v.Number() != 0 && spec.EnumName(v) == name {
+			return provisionrv1.Role(v.Number()), nil
+		}
+	}
+	return 0, errs.New(errs.Invalid, "unknown role %q", name).WithHint("use viewer, operator or admin")
+}
+
+type issueFlags struct {
+	dir, context string
+	// current makes the context the current one.
+	current bool
+	ttl     time.Duration
+}
+
+// NewUser returns the command `user`.
+func NewUser(o *session.Options) *cobra.Command {
+	var f issueFlags
+	issue := &cobra.Command{
+		Use:   "issue-cert USER",
+		Short: "Issue a client certificate for a user",
+		Long: `Generate a private key and request a client certificate for an existing user. The key never leaves
+this host.
+
+The command writes USER.pem, USER.key and ca.pem. With --add-context, it also adds a context that
+uses them.`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "users"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return runIssue(ctx, c, o.Streams, f, args[0])
+		}),
+	}
+	issue.Flags().StringVar(&f.dir, "out", ".", "directory to write the files to")
+	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context with this name")
+	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "certificate lifetime")
+	return session.Group("user", "Manage client certificates (create users with apply)", issue,
+		o.Asking(newRevoke(o), "revoke certificate %s? This cannot be undone."))
+}
+
+func newRevoke(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "revoke-cert SERIAL|FILE",
+		Short: "Revoke a client certificate",
+		Long: `Revoke a client certificate and end its open calls. Pass the certificate file, or the serial number
+from a CertificateIssued event or the server log.
+
+To block all of a user's certificates and tokens, delete the user or disable it in its manifest.`,
+		Args: cobra.ExactArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			serial := strings.ToLower(args[0])
+			if data, err := os.ReadFile(args[0]); err == nil {
+				certs, err := pki.ParseCerts(data)
+				if err != nil {
+					return err
+				}
+				serial = pki.Serial(certs[0])
+			}
+			if _, err := c.Access.RevokeCertificate(ctx, &provisionrv1.RevokeCertificateRequest{Serial: serial}); err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "revoked %s\n", serial)
+			return nil
+		}),
+	}
+}
+
+func runIssue(ctx context.Context, c *session.Client, s render.Streams, f issueFlags, user string) error {
+	key, err := pki.NewKey()
+	if err != nil {
+		return err
+	}
+	csr, err := pki.NewCSR(key)
+	if err != nil {
+		return err
+	}
+	encoded, err := pki.EncodeKey(key)
+	if err != nil {
+		return err
+	}
+	ca, err := c.Context.ReadCA()
+	if err != nil {
+		return err
+	}
+	// The CA certificates in the context may predate the last rotation.
+	if cluster, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && session.Roots(cluster) != "" {
+		ca = []byte(session.Roots(cluster))
+	}
+	issued, err := c.Access.IssueCertificate(ctx, &provisionrv1.IssueCertificateRequest{User: user, Csr: csr, Ttl: durationpb.New(f.ttl)})
+	if err != nil {
+		return err
+	}
+	dir, err := filepath.Abs(f.dir)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return errs.New(errs.Invalid, "cannot write the certificate: %w", err)
+	}
+	base := filepath.Join(dir, filepath.Base(user))
+	for _, file := range []struct {
+		path string
+		data []byte
+	}{{base + ".key", encoded}, {base + ".pem", []byte(issued.Certificate)}, {filepath.Join(dir, "ca.pem"), ca}} {
+		if err := pki.WriteFile(file.path, file.data); err != nil {
+			return errs.New(errs.Invalid, "cannot write the certificate: %w", err)
+		}
+		fmt.Fprintln(s.Out, file.path)
+	}
+	if f.context == "" {
+		return nil
+	}
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return err
+	}
+	return contexts.Set(path, contexts.Context{
+		Name: f.context, Servers: c.Context.Servers, Cluster: c.Context.Cluster, CAFile: filepath.Join(dir, "ca.pem"),
+		Certificate: base + ".pem", Key: base + ".key",
+	}, f.current)
+}

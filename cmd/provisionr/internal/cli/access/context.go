@@ -1,0 +1,79 @@
+package access
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// NewContext returns the command `context`.
+func NewContext(o *session.Options) *cobra.Command {
+	list := &cobra.Command{
+		Use:   "list",
+		Short: "List the configured contexts",
+		Args:  cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			path, file, err := session.LoadContexts()
+			if err != nil {
+				return err
+			}
+			if len(file.Contexts) == 0 {
+				fmt.Fprintf(o.Streams.Err, "there is no context in %s\n", path)
+				return nil
+			}
+			t := render.Table{Header: []string{"CURRENT", "NAME", "SERVERS", "AS"}}
+			for _, c := range file.Contexts {
+				current, as := "", "nobody"
+				if c.Name == file.Current {
+					current = "*"
+				}
+				switch {
+				case c.Token != "" || c.TokenFile != "":
+					as = "token"
+				case c.Certificate != "":
+					as = c.Path(c.Certificate)
+				}
+				t.Add(current, c.Name, strings.Join(c.Servers, ","), as)
+			}
+			return t.Write(o.Streams.Out, render.Colours(o.Streams.Out))
+		},
+	}
+	use := &cobra.Command{
+		Use:   "use NAME",
+		Short: "Choose the cluster that commands talk to",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, file, err := session.LoadContexts()
+			if err != nil {
+				return err
+			}
+			if file.Find(args[0]) == nil {
+				return errs.New(errs.NotFound, "there is no context %q", args[0]).WithHint("`provisionr context list` shows the available contexts")
+			}
+			file.Current = args[0]
+			return file.Save(path)
+		},
+	}
+	remove := &cobra.Command{
+		Use:   "delete NAME",
+		Short: "Remove a context without affecting its cluster",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			path, err := contexts.DefaultPath()
+			if err != nil {
+				return err
+			}
+			return contexts.Remove(path, args[0])
+		},
+	}
+	use.ValidArgsFunction, remove.ValidArgsFunction = object.CompleteContexts, object.CompleteContexts
+	return session.Group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use,
+		o.Asking(remove, "remove context %s, with any credentials that it holds?"))
+}

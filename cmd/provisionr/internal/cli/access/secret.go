@@ -1,0 +1,143 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// maxSecret bounds a value in bytes.
+const maxSecret = 64 << 10
+
+// NewSecret returns the command `secret`.
+func NewSecret(o *session.Options) *cobra.Command {
+	var file string
+	set := &cobra.Command{
+		Use:   "set NAME [--from-file FILE | -]",
+		Short: "Create or update a secret",
+		Long: `Create or update a secret. A new value becomes a generation of each pool that uses it, and rolls out
+like any other change. "provisionr rollout undo" takes a pool back to the value it had.
+
+The value comes from --from-file, from standard input with -, or from a prompt. It is stored
+encrypted and is never shown again. Use it in a manifest with spec.files[].secret, or in a template
+with {{ secret "NAME" }}.`,
+		Example: `  provisionr secret set db-password
+  openssl rand -hex 32 | tr -d '\n' | provisionr secret set session-key -`,
+		Args:              cobra.RangeArgs(1, 2),
+		ValidArgsFunction: object.CompleteNames(o, "secrets"),
+	}
+	set.RunE = func(cmd *cobra.Command, args []string) error {
+		value, err := secretValue(cmd.Context(), o.Streams, args, file)
+		if err != nil {
+			return err
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			set, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: session.RequestID()})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "set secret %s\n", args[0])
+			for _, r := range set.GetRollouts() {
+				fmt.Fprintln(o.Streams.Out, secretRolloutLine(r))
+			}
+			return nil
+		})(cmd, args)
+	}
+	set.Flags().StringVar(&file, "from-file", "", "read the value from this file, including any trailing newline")
+	all := object.NewListCommand(o, "list", "List secrets, without their values", "secrets")
+	remove := &cobra.Command{
+		Use:               "delete NAME",
+		Short:             "Delete a secret that no pool refers to",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "secrets"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if _, err := c.Secrets.DeleteSecret(ctx, &provisionrv1.DeleteSecretRequest{Name: args[0], RequestId: session.RequestID()}); err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "deleted secret %s\n", args[0])
+			return nil
+		}),
+	}
+	return session.Group("secret", "Manage secrets", set, all, o.Asking(remove, "delete secret %s? Its value cannot be recovered."))
+}
+
+// secretRolloutLine says how a pool gets a secret's new value.
+func secretRolloutLine(r *provisionrv1.RolloutStatus) string {
+	line := fmt.Sprintf("pool %s gets it as generation %d", r.GetPool(), r.GetGeneration())
+	if state := r.GetState(); state == "paused" || state == "halted" {
+		line += fmt.Sprintf(", but is %s: %s", state, render.Clean(r.GetReason()))
+	}
+	return line + fmt.Sprintf("; follow it with `provisionr rollout status %s --wait`", r.GetPool())
+}
+
+// secretValue reads a value from a file, standard input or a prompt.
+func secretValue(ctx context.Context, s render.Streams, args []string, file string) (value []byte, err error) {
+	switch {
+	case len(args) > 1 && (args[1] != "-" || file != ""):
+		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where other users could see it").
+			WithHint("use --from-file FILE, or - to read standard input")
+	case file != "":
+		return session.Interruptible(ctx, func() ([]byte, error) { return readSecretFile(file) })
+	case len(args) > 1:
+		return session.Interruptible(ctx, func() ([]byte, error) { return readSecretValue(s.In) })
+	}
+	fd, ok := render.TerminalFD(s.In)
+	if !ok {
+		return nil, errs.New(errs.Invalid, "cannot ask for the value: the input is not a terminal").WithHint("use --from-file FILE, or - to read standard input")
+	}
+	var typed [2][]byte
+	for i, prompt := range []string{"value of " + args[0] + ": ", "repeat the value: "} {
+		fmt.Fprint(s.Err, prompt)
+		typed[i], err = readPassword(ctx, fd)
+		fmt.Fprintln(s.Err)
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
+		}
+	}
+	if !bytes.Equal(typed[0], typed[1]) {
+		return nil, errs.New(errs.Invalid, "the two values differ: nothing was changed")
+	}
+	return typed[0], nil
+}
+
+// readPassword reads a line without echo, and turns the echo back on if it is interrupted.
+func readPassword(ctx context.Context, fd int) ([]byte, error) {
+	before, err := term.GetState(fd)
+	if err != nil {
+		return nil, err
+	}
+	defer term.Restore(fd, before)
+	return session.Interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
+}
+
+func readSecretFile(file string) ([]byte, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
+	}
+	defer f.Close()
+	return readSecretValue(f)
+}
+
+func readSecretValue(r io.Reader) ([]byte, error) {
+	value, err := io.ReadAll(io.LimitReader(r, maxSecret+1))
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
+	}
+	if len(value) > maxSecret {
+		return nil, errs.New(errs.Invalid, "the value is larger than %d KiB", maxSecret>>10)
+	}
+	return value, nil
+}

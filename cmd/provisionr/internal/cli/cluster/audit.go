@@ -1,0 +1,107 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// NewAudit returns the command `audit`.
+func NewAudit(o *session.Options) *cobra.Command {
+	return session.Group("audit", "Search, export and verify the audit trail, or compare the records with the providers",
+		newAuditCloud(o), newAuditTrail(o), newAuditExport(o), newAuditVerify(o))
+}
+
+func newAuditCloud(o *session.Options) *cobra.Command {
+	var f render.Output
+	cmd := &cobra.Command{
+		Use:   "cloud [PROVIDER...]",
+		Short: "Find orphaned and missing instances, and altered firewall groups",
+		Long: `Compare the instances that carry this cluster's tag with the cluster's machine records.
+
+  matched    the instance has a record
+  expected   the machine is being launched or was just deleted
+  orphan     the instance has no record; it will be deleted after a grace period
+  missing    the record has no instance; the machine will be replaced
+  kept       a disk that is kept for its slot's next machine
+  altered    a firewall group has an extra rule or lacks one; it will be corrected within ten minutes
+
+The exit code is 1 if anything is orphaned, missing or altered, or if a provider's listing is incomplete.`,
+		ValidArgsFunction: object.CompleteNames(o, "providers"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return runAudit(ctx, c, o.Streams, f, args)
+		}),
+	}
+	f.Register(cmd, "table", "json", "yaml")
+	return cmd
+}
+
+func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render.Output, names []string) error {
+	if len(names) == 0 {
+		r, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
+		if err != nil {
+			return err
+		}
+		for _, p := range r.GetProviders() {
+			names = append(names, p.GetMetadata().GetName())
+		}
+	}
+	v := auditView()
+	counts := map[string]int{}
+	var failed []error
+	for _, name := range names {
+		r, err := c.Infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: name})
+		if err != nil {
+			failed = append(failed, err)
+			continue
+		}
+		for _, e := range r.GetEntries() {
+			counts[e.GetVerdict()]++
+			v.Items = append(v.Items, e)
+		}
+	}
+	if err := v.Print(s, f); err != nil {
+		return err
+	}
+	if len(failed) > 0 {
+		return errors.Join(failed...)
+	}
+	if f.Format == "table" && len(v.Items) > 0 {
+		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n", counts["matched"], counts["expected"], counts["missing"], render.Counted(counts["orphan"], "orphan"))
+		if n := counts["altered"]; n > 0 {
+			fmt.Fprintf(s.Out, "%s altered\n", render.Counted(n, "firewall rule"))
+		}
+	}
+	if counts["orphan"]+counts["missing"]+counts["altered"] > 0 {
+		return session.ExitError
+	}
+	return nil
+}
+
+func auditView() render.View {
+	return render.View{Kind: "instance", Wide: 7,
+		Name:   func(m proto.Message) string { return m.(*provisionrv1.AuditEntry).GetMachine() },
+		Header: []string{"MACHINE", "SLOT", "PHASE", "INSTANCE", "STATE", "ADDRESS", "VERDICT"},
+		Row: render.RowOf(func(e *provisionrv1.AuditEntry) []any {
+			verdict := render.Cell{Text: e.GetVerdict(), Style: render.Plain}
+			switch e.GetVerdict() {
+			case "matched":
+				verdict.Style = render.Green
+			case "orphan", "missing", "altered":
+				verdict.Style = render.Red
+			}
+			phase := render.Cell{Text: "-", Style: render.Plain}
+			if e.GetPhase() != provisionrv1.Phase_PHASE_UNSPECIFIED {
+				phase = render.PhaseCell(e.GetPhase())
+			}
+			return []any{render.OrDash(e.GetMachine()), render.OrDash(e.GetSlot()), phase, render.OrDash(e.GetProviderId()), render.OrDash(e.GetState()), render.OrDash(e.GetAddress()), verdict}
+		})}
+}

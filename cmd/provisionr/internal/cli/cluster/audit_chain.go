@@ -1,0 +1,114 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/auditchain"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+func newAuditExport(o *session.Options) *cobra.Command {
+	var since time.Duration
+	cmd := &cobra.Command{
+		Use:   "export SERVER",
+		Short: "Write a server's audit trail to standard output as JSON lines",
+		Args:  cobra.ExactArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return eachTrail(ctx, c, args, timeAgo(since), func(_ string, trail io.Reader) error {
+				_, err := io.Copy(o.Streams.Out, trail)
+				return err
+			})
+		}),
+	}
+	cmd.Flags().DurationVar(&since, "since", 0, "only the UTC days within this time, such as 24h")
+	return cmd
+}
+
+func newAuditVerify(o *session.Options) *cobra.Command {
+	var file, head string
+	verify := func(name string, trail io.Reader) error {
+		s, err := auditchain.Verify(trail, head)
+		if err == nil {
+			fmt.Fprintf(o.Streams.Out, "%s: intact, %s since %s, %s, head %s\n",
+				name, render.Counted(s.Records, "record"), render.Clean(s.Since), render.Counted(s.Damaged, "incomplete line"), s.Head)
+		}
+		return err
+	}
+	online := o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		return eachTrail(ctx, c, args, nil, verify)
+	})
+	cmd := &cobra.Command{
+		Use:   "verify [SERVER...]",
+		Short: "Check the hash chain of audit trails",
+		Long: `Check that no record was changed, added or removed in the trails of the named servers, of all
+servers, or in an exported file.
+
+Keep the printed head somewhere that the servers cannot write to. Pass it later with --head to
+detect that a trail was truncated or rewritten as a whole.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if file == "" {
+				return online(cmd, args)
+			}
+			if len(args) > 0 {
+				return errs.New(errs.Invalid, "cannot verify both a file and servers").WithHint("omit --file or the server names")
+			}
+			f, err := os.Open(file)
+			if err != nil {
+				return errs.New(errs.Invalid, "--file: %w", err)
+			}
+			defer f.Close()
+			return verify(file, f)
+		},
+	}
+	cmd.Flags().StringVarP(&file, "file", "f", "", "check this export, without contacting a server")
+	cmd.Flags().StringVar(&head, "head", "", "head from an earlier check of the same server, which must still be in the chain")
+	return cmd
+}
+
+// timeAgo returns the time that long ago, or nil for a flag that was not set.
+func timeAgo(d time.Duration) *timestamppb.Timestamp {
+	if d <= 0 {
+		return nil
+	}
+	return timestamppb.New(time.Now().Add(-d))
+}
+
+func eachTrail(ctx context.Context, c *session.Client, servers []string, since *timestamppb.Timestamp, read func(server string, trail io.Reader) error) error {
+	return eachServer(ctx, c, servers, func(name string, server provisionrv1.ClusterServiceClient) error {
+		stream, err := server.ExportAuditTrail(ctx, &provisionrv1.ExportAuditTrailRequest{Since: since})
+		if err != nil {
+			return err
+		}
+		return read(name, &trailReader{stream: stream})
+	})
+}
+
+type trailReader struct {
+	stream grpc.ServerStreamingClient[provisionrv1.AuditChunk]
+	unread []byte
+}
+
+func (r *trailReader) Read(p []byte) (int, error) {
+	if len(r.unread) == 0 {
+		chunk, err := r.stream.Recv()
+		if err != nil {
+			return 0, err
+		}
+		r.unread = chunk.GetData()
+	}
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
+	return n, nil
+}

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func newTransfer(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "transfer [SERVER]",
+		Short: "Transfer leadership to another server",
+		Long: `Transfer leadership to another server, for example before maintenance on the leader's host. The
+default is the most up-to-date server.
+
+A leader that shuts down cleanly transfers leadership automatically.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			request := &provisionrv1.TransferLeadershipRequest{}
+			if len(args) > 0 {
+				request.To = args[0]
+			}
+			r, err := c.Cluster.TransferLeadership(ctx, request)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "%s leads\n", r.GetLeader())
+			return nil
+		}),
+	}
+}
+
+func newRotateAuthority(o *session.Options) *cobra.Command {
+	var (
+		keep time.Duration
+		yes  bool
+	)
+	cmd := &cobra.Command{
+		Use:   "rotate-authority [tls|ssh]",
+		Short: "Rotate the TLS or SSH certificate authority",
+		Long: `Create a new signing key for the TLS authority (the default), which certifies servers, agents and
+users, or for the SSH authority, which certifies logins and hosts.
+
+The old key stays trusted for the time set by --keep, or longer if a server is offline. Users must
+get a new certificate within that time (provisionr user issue-cert). A machine that is offline for
+the whole time must be replaced.`,
+		Args:      cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs),
+		ValidArgs: []string{"tls", "ssh"},
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			request := &provisionrv1.RotateAuthorityRequest{Keep: durationpb.New(keep)}
+			if len(args) > 0 {
+				request.Purpose = args[0]
+			}
+			question := fmt.Sprintf("create a new key and stop trusting the current one in %d days?", int(keep.Hours()/24))
+			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
+				return err
+			}
+			r, err := c.Cluster.RotateAuthority(ctx, request)
+			if err != nil {
+				return err
+			}
+			text := "the new key is now signing; the previous key is trusted until %s\n"
+			if request.Purpose == "ssh" {
+				text = "machines now trust the new key; it takes over signing on %s\n"
+			}
+			fmt.Fprintf(o.Streams.Out, text, r.GetUntil().AsTime().Local().Format(time.DateTime))
+			return nil
+		}),
+	}
+	cmd.Flags().DurationVar(&keep, "keep", 30*24*time.Hour, "how long the current key stays trusted")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
+}
+
+// authorityText describes an authority's purpose and validity.
+func authorityText(a *provisionrv1.AuthorityStatus) string {
+	text := fmt.Sprintf("%s %.16s", a.GetPurpose(), a.GetId())
+	if a.GetSigns() {
+		text += ", signs"
+	}
+	if a.GetUntil() != nil {
+		text += ", trusted until " + a.GetUntil().AsTime().Local().Format(time.DateOnly)
+	} else if a.GetExpires() != nil {
+		text += ", expires " + a.GetExpires().AsTime().Local().Format(time.DateOnly)
+	}
+	return text
+}

@@ -1,0 +1,108 @@
+package cluster
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const redacted = "REDACTED"
+
+// The text fields that a support bundle keeps, by name. Every other one is redacted, including fields that are added later.
+var (
+	// harmlessFields hold names, addresses and keywords.
+	harmlessFields = strings.Fields(`action address address6 addresses agent_address agent_endpoints agent_version aliases api_address
+		api_endpoints api_version architecture assumption boot_id boot_stage cidr cluster_id cluster_name days default_zone desired_hash
+		device distribution dns_address dns_servers domain effect family fqdn from gateway group groups health home id image image_name
+		interrupts kernel kind labels last_state leader locale machine machine_id mode name names network network_hosts ntp_servers
+		observer on on_failure os_release owner path pool pools ports price_class protocol proven_hash provider provider_id purpose
+		raft_address region release request_id restart_on role roles schedule server_version servers service shell slot ssh_from state
+		subnet subnets timezone to type type_name types uid unprovable version vpn vpn_address waves workflow zone zones`)
+	// diagnosticFields hold messages, which may quote a redacted value.
+	diagnosticFields = strings.Fields(`audit_error backup_error cause error expected fault found halted message next paused quarantined reason remedy`)
+)
+
+var (
+	// urlSecrets matches a URL. Its user, path and query can each hold a credential.
+	urlSecrets = regexp.MustCompile(`([a-z][a-z0-9]*://)(?:\S*@)?([^\s/?"']+)[^\s"']*`)
+	// quotingEvents have a file's diff or a command line after the first colon of their message.
+	quotingEvents = []string{"DriftRepaired", "AuditDifference", "WorkflowCommand"}
+)
+
+// minQuoted is the length from which a redacted line is also removed from messages. Shorter ones would match ordinary words.
+const minQuoted = 6
+
+// redact removes everything from the messages in which users might have put a credential.
+func redact(messages []proto.Message) {
+	removed := map[string]bool{}
+	for _, m := range messages {
+		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
+			_, failure := parent.(*provisionrv1.Failure)
+			switch {
+			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), failure && field == "subject":
+				return text
+			case failure:
+				return redacted // Evidence is a log. It is not removed from messages, because the cause is one of its lines.
+			}
+			for line := range strings.Lines(text) {
+				if line = strings.TrimSpace(line); len(line) >= minQuoted {
+					removed[line] = true
+				}
+			}
+			return redacted
+		})
+	}
+	var pairs []string
+	// In descending order, a line comes before its own prefixes.
+	for _, line := range slices.Backward(slices.Sorted(maps.Keys(removed))) {
+		pairs = append(pairs, line, redacted)
+	}
+	quotes := strings.NewReplacer(pairs...)
+	for _, m := range messages {
+		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
+			text = urlSecrets.ReplaceAllString(text, "$1$2/"+redacted)
+			if !slices.Contains(diagnosticFields, field) {
+				return text
+			}
+			if e, ok := parent.(interface{ GetReason() string }); ok && slices.Contains(quotingEvents, e.GetReason()) {
+				text, _, _ = strings.Cut(text, ": ")
+			}
+			return quotes.Replace(text)
+		})
+	}
+}
+
+// rewriteText replaces every string value in a message, and clears its bytes fields.
+func rewriteText(m protoreflect.Message, rewrite func(parent proto.Message, field, text string) string) {
+	for field, value := range m.Range {
+		one := func(v protoreflect.Value) protoreflect.Value {
+			switch v := v.Interface().(type) {
+			case string:
+				return protoreflect.ValueOfString(rewrite(m.Interface(), string(field.Name()), v))
+			case []byte:
+				return protoreflect.ValueOfBytes(nil)
+			case protoreflect.Message:
+				rewriteText(v, rewrite)
+			}
+			return v
+		}
+		switch {
+		case field.IsList():
+			for i := range value.List().Len() {
+				value.List().Set(i, one(value.List().Get(i)))
+			}
+		case field.IsMap():
+			for key, v := range value.Map().Range {
+				value.Map().Set(key, one(v))
+			}
+		default:
+			m.Set(field, one(value))
+		}
+	}
+}

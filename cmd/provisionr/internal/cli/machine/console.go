@@ -1,0 +1,31 @@
+package machine
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// NewConsole returns the command `console`.
+func NewConsole(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:               "console MACHINE",
+		Short:             "Show the tail of a machine's boot console",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Machines.GetConsole(ctx, &provisionrv1.GetConsoleRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			_, err = io.WriteString(o.Streams.Out, render.StripControls(r.Console))
+			return err
+		}),
+	}
+}

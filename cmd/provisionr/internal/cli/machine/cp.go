@@ -1,0 +1,153 @@
+package machine
+
+import (
+	"context"
+	"crypto/sha256"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+//go:embed cp.sh
+var copyScript string
+
+// maxUpload bounds a file that is copied to machines, in bytes. Each MiB of it is one call.
+const maxUpload = 1 << 30
+
+var remoteFile = regexp.MustCompile(`(?s)^((?:pool/)?[a-z0-9][-a-z0-9.]*):(/.*)$`)
+
+// NewCopy returns the command `cp`.
+func NewCopy(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "cp FILE SELECTOR:PATH | cp MACHINE:PATH FILE",
+		Short: "Copy a file to or from machines, through their agents",
+		Long: `Copy a file to a machine, a pool (pool/NAME) or all machines (all), or from one machine. This needs
+neither SSH nor a route to the machines. PATH must be absolute. The destination may be a directory.
+
+An existing file is replaced only once the copy is complete. On a machine it keeps its owner and mode.
+The agent restores files that the pool's manifest manages.
+
+For directories and files above 1 GiB, use scp or rsync after "provisionr ssh setup".`,
+		Example: `  provisionr cp dump.sql db-1:/var/tmp/
+  provisionr cp web-2:/var/log/nginx/error.log .`,
+		Args: cobra.ExactArgs(2),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			var err error
+			switch from, to := remoteFile.FindStringSubmatch(args[0]), remoteFile.FindStringSubmatch(args[1]); {
+			case from == nil && to != nil:
+				err = upload(ctx, c, o.Streams, args[0], to[1], to[2])
+			case from != nil && to == nil && !selectsMany(from[1]):
+				err = download(ctx, c, o.Streams, from[1], from[2], args[1])
+			default:
+				return errs.New(errs.Invalid, "cannot copy %s to %s", args[0], args[1]).WithHint("use FILE SELECTOR:/PATH or MACHINE:/PATH FILE")
+			}
+			if _, failed := errors.AsType[session.Exit](err); failed {
+				return errs.New(errs.Conflict, "cannot copy %s to %s: see the errors above", args[0], args[1])
+			}
+			return err
+		}),
+	}
+}
+
+// copyStep runs a step of copyScript. The step and path come first, so that they appear in the audit trail.
+func copyStep(ctx context.Context, c *session.Client, s render.Streams, selector string, stdin []byte, step, path string, args ...string) error {
+	command := append([]string{"env", "PROVISIONR_CP=" + step + " " + path, "sh", "-c", copyScript, "cp", step, path}, args...)
+	request := &provisionrv1.ExecRequest{Selector: selector, Command: command, Stdin: stdin, Timeout: durationpb.New(10 * time.Minute)}
+	return execute(ctx, c, request, targets{many: selectsMany(selector)}.printer(s, ordered))
+}
+
+func upload(ctx context.Context, c *session.Client, s render.Streams, from, selector, to string) error {
+	info, err := os.Stat(from)
+	if err != nil {
+		return errs.New(errs.NotFound, "cannot read the file: %w", err)
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxUpload {
+		return errs.New(errs.Invalid, "cannot copy %s: it is not a regular file of at most 1 GiB", from).WithHint("use scp or rsync after `provisionr ssh setup`")
+	}
+	file, err := os.Open(from)
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot read the file: %w", err)
+	}
+	defer file.Close()
+	name, id, sum := filepath.Base(from), session.RequestID(), sha256.New()
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+		defer cancel()
+		// A machine that cannot be reached has been reported already. Its parts stay in /var/tmp.
+		_ = copyStep(ctx, c, render.Streams{Out: io.Discard, Err: io.Discard}, selector, nil, "clean", to, name, id)
+	}()
+	for n := range info.Size()/maxStdin + 1 {
+		part, err := io.ReadAll(io.TeeReader(io.LimitReader(file, maxStdin), sum))
+		if err != nil {
+			return errs.New(errs.Invalid, "cannot read the file: %w", err)
+		}
+		if err := copyStep(ctx, c, s, selector, part, "part", to, name, id, fmt.Sprintf("%04d", n)); err != nil {
+			return err
+		}
+	}
+	return copyStep(ctx, c, s, selector, nil, "commit", to, name, id, fmt.Sprintf("%x", sum.Sum(nil)), fmt.Sprintf("%o", info.Mode().Perm()&^0o022))
+}
+
+func download(ctx context.Context, c *session.Client, s render.Streams, machine, from, to string) error {
+	if info, err := os.Stat(to); err == nil && info.IsDir() {
+		to = filepath.Join(to, path.Base(from))
+	}
+	var octal strings.Builder
+	if err := copyStep(ctx, c, render.Streams{Out: &octal, Err: s.Err}, machine, nil, "mode", from); err != nil {
+		return err
+	}
+	mode, err := strconv.ParseUint(strings.TrimSpace(octal.String()), 8, 32)
+	if err != nil {
+		return errs.New(errs.Internal, "cannot read the mode of %s: %w", from, err)
+	}
+	request := &provisionrv1.ExecRequest{Selector: machine, Command: []string{"cat", "--", from}, Timeout: durationpb.New(maxExecTime)}
+	return replaceFile(to, fs.FileMode(mode).Perm(), func(w io.Writer) error {
+		return execute(ctx, c, request, newExecPrinter(render.Streams{Out: w, Err: s.Err}, verbatim, nil))
+	})
+}
+
+// replaceFile creates or replaces a regular file once write has succeeded. An existing file's mode takes precedence.
+func replaceFile(name string, mode fs.FileMode, write func(io.Writer) error) error {
+	if target, err := filepath.EvalSymlinks(name); err == nil {
+		name = target
+	}
+	if info, err := os.Stat(name); err == nil {
+		if mode = info.Mode(); !mode.IsRegular() {
+			return errs.New(errs.Invalid, "cannot write %s: it is not a regular file", name)
+		}
+	}
+	temp, err := os.OpenFile(filepath.Join(filepath.Dir(name), "."+session.RequestID()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode.Perm())
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot write %s: %w", name, errors.Unwrap(err))
+	}
+	defer os.Remove(temp.Name())
+	defer temp.Close()
+	if err := write(temp); err != nil {
+		return err
+	}
+	if err = temp.Sync(); err == nil {
+		err = os.Rename(temp.Name(), name)
+	}
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot write %s: %w", name, err)
+	}
+	return nil
+}

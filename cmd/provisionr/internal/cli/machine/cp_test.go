@@ -1,0 +1,50 @@
+package machine
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	dir := t.TempDir()
+	const name = "it's a $file"
+	if err := os.WriteFile(dir+"/"+name, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	check := func(step, want string) {
+		t.Helper()
+		got, _ := os.ReadFile(dir + "/" + name)
+		entries, _ := os.ReadDir(dir)
+		if info, err := os.Stat(dir + "/" + name); err != nil || string(got) != want || info.Mode() != 0o600 || len(entries) != 1 {
+			t.Fatalf("after %s: content %q, %v, entries %v", step, got, info, entries)
+		}
+	}
+	lost := errors.New("connection lost")
+	if err := replaceFile(dir+"/"+name, 0o755, func(w io.Writer) error { fmt.Fprint(w, "ne"); return lost }); err != lost {
+		t.Error(err)
+	}
+	check("a broken download", "old")
+
+	commit := fmt.Sprintf("%x 755", sha256.Sum256([]byte("new")))
+	for _, tt := range []struct {
+		step, args, stdin, want string
+		fails                   bool
+	}{
+		{"part", "0000", "ne", "old", false}, {"commit", commit, "", "old", true},
+		{"part", "0001", "w", "old", false}, {"part", "0001", "w", "old", false}, {"commit", commit, "", "new", false},
+	} {
+		cmd := exec.Command("sh", append([]string{"-c", copyScript, "cp", tt.step, dir, name, "id"}, strings.Fields(tt.args)...)...)
+		cmd.Stdin = strings.NewReader(tt.stdin)
+		if out, err := cmd.CombinedOutput(); (err != nil) != tt.fails {
+			t.Fatalf("%s: %v\n%s", tt.step, err, out)
+		}
+		check(tt.step, tt.want)
+	}
+}

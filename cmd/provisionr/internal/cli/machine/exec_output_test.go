@@ -1,0 +1,84 @@
+package machine
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// report passes a machine's output to the printer, followed by its exit code if one is given.
+func report(t *testing.T, p *execPrinter, machine, stdout string, code ...int32) {
+	t.Helper()
+	responses := []*provisionrv1.ExecResponse{{Machine: machine, Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte(stdout)}}}
+	for _, c := range code {
+		responses = append(responses, &provisionrv1.ExecResponse{Machine: machine, Event: &provisionrv1.ExecResponse_Exit{Exit: c}})
+	}
+	for _, r := range responses {
+		if err := p.add(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestExecPrintsInOrderWithoutWaitingForTheEnd(t *testing.T) {
+	var out strings.Builder
+	p := newExecPrinter(render.Streams{Out: &out, Err: io.Discard}, ordered, []string{"web-10", "web-2"})
+	report(t, p, "new-1", "unexpected\n", 0)
+	report(t, p, "web-10", "c", 0)
+	report(t, p, "web-2", "a\nb")
+	if out.String() != "web-2: a\n" {
+		t.Errorf("while the first machine runs: %q", &out)
+	}
+	report(t, p, "web-2", "b\n", 0)
+	if err := p.finish(); err != nil || out.String() != "web-2: a\nweb-2: bb\nweb-10: c\nnew-1: unexpected\n" {
+		t.Errorf("%q, %v", &out, err)
+	}
+}
+
+func TestExecGroupsAThousandMachines(t *testing.T) {
+	var out strings.Builder
+	p := newExecPrinter(render.Streams{Out: &out, Err: io.Discard}, grouped, nil)
+	for i := 1000; i > 0; i-- {
+		if name := fmt.Sprint("web-", i); i == 7 || i == 999 {
+			report(t, p, name, "5.10\n", 0)
+		} else {
+			report(t, p, name, "6.1\n", 0)
+		}
+	}
+	report(t, p, "db-1", "6.1\n", 3)
+	want := "== web-[1-6,8-998,1000] (998 machines, exit 0)\n6.1\n== web-[7,999] (2 machines, exit 0)\n5.10\n== db-1 (1 machine, exit 3)\n6.1\n"
+	if err := p.finish(); err != session.Exit(3) || out.String() != want {
+		t.Errorf("%s%v", &out, err)
+	}
+	if got := p.summary([]string{"db-1", "db-2"}); got != "1002 machines: 1000 succeeded, 1 failed with 3 (db-1), 1 not running (db-2)" {
+		t.Error(got)
+	}
+}
+
+func TestExecHoldsLimitedOutput(t *testing.T) {
+	var notes strings.Builder
+	p := newExecPrinter(render.Streams{Out: io.Discard, Err: &notes}, grouped, nil)
+	for i := range maxHeld>>20 + 1 {
+		report(t, p, fmt.Sprint("web-", i), strings.Repeat("x", 1<<20), 0)
+	}
+	if p.held != 0 || !strings.Contains(notes.String(), "as it arrives") {
+		t.Errorf("%d bytes are held: %s", p.held, &notes)
+	}
+}
+
+func TestExecStreamsWholeLinesOfLimitedLength(t *testing.T) {
+	var out strings.Builder
+	long := strings.Repeat("x", maxLine+1)
+	p := newExecPrinter(render.Streams{Out: &out, Err: io.Discard}, interleaved, nil)
+	report(t, p, "a", "on")
+	report(t, p, "b", "two\n")
+	report(t, p, "a", "e\n"+long)
+	if out.String() != "b: two\na: one\na: "+long+"\n" {
+		t.Errorf("%.100q", &out)
+	}
+}

@@ -1,0 +1,197 @@
+package machine
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+type sshFlags struct {
+	user, identity string
+	vpn            bool
+	ttl            time.Duration
+}
+
+// NewSSH returns the command `ssh`.
+func NewSSH(o *session.Options) *cobra.Command {
+	var f sshFlags
+	cmd := &cobra.Command{
+		Use:   "ssh [USER@]MACHINE [-- COMMAND...]",
+		Short: "Log in to a machine with ssh",
+		Long: `Log in to a machine (by slot, FQDN or ID) with the system's ssh.
+
+Each login uses a new key with a short-lived certificate for your name and role, so there are no
+keys to distribute. Host keys are verified against the cluster's SSH authority or the keys that the
+agent reported.
+
+The default account is the one with your name, or else the pool's first account that your role may
+use. Use -i to log in with your own key. If the cluster issues no certificate, the context's key is
+used.`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return runSSH(ctx, c, o.Streams, f, args[0], remoteCommand(args))
+		}),
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+	}
+	cmd.Flags().StringVarP(&f.user, "login", "l", "", "user to log in as")
+	cmd.Flags().StringVarP(&f.identity, "identity", "i", "", "private key file")
+	cmd.Flags().BoolVar(&f.vpn, "vpn", false, "use the machine's address in its VPN")
+	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "certificate lifetime (default: 1h)")
+	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o))
+	return cmd
+}
+
+func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags, name string, command []string) error {
+	if user, machine, ok := strings.Cut(name, "@"); ok {
+		f.user, name = user, machine
+	}
+	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	address, err := sshAddress(m, name, f.vpn)
+	if err != nil {
+		return err
+	}
+	// The key exists only for this login.
+	dir, err := os.MkdirTemp("", "provisionr-ssh-")
+	if err != nil {
+		return errs.New(errs.Internal, "cannot create a directory for the key: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	args, err := hostArgs(ctx, c, dir, m)
+	if err != nil {
+		return err
+	}
+	var principals []string
+	if f.identity == "" {
+		if principals, err = certify(ctx, c, dir, f.ttl); err != nil {
+			return err
+		}
+		f.identity = c.Context.Path(c.Context.SSHKey)
+	}
+	if principals != nil {
+		args = append(args, "-i", filepath.Join(dir, keyFile), "-o", "CertificateFile="+filepath.Join(dir, certificateFile))
+	}
+	if f.identity != "" {
+		args = append(args, "-i", f.identity)
+	}
+	if principals != nil || f.identity != "" {
+		args = append(args, "-o", "IdentitiesOnly=yes")
+	}
+	if f.user == "" {
+		if f.user, err = accountOf(ctx, c, m.GetSpec().GetPool(), principals); err != nil {
+			return err
+		}
+	}
+	args = append(append(args, "-l", f.user, "--", address), command...)
+	return session.RunAttached(ctx, s, "ssh", args)
+}
+
+func sshAddress(m *provisionrv1.Machine, name string, vpn bool) (string, error) {
+	status := m.GetStatus()
+	switch {
+	case vpn && status.GetVpnAddress() == "":
+		return "", errs.New(errs.Conflict, "cannot log in to %s: it has no address in a VPN", name).WithHint("is its pool attached to one? See `provisionr get pools -o yaml`")
+	case vpn:
+		return status.GetVpnAddress(), nil
+	case status.GetAddress() != "":
+		return status.GetAddress(), nil
+	case status.GetAddress6() != "":
+		return status.GetAddress6(), nil
+	}
+	return "", errs.New(errs.Conflict, "cannot log in to %s: it has no address yet", name).WithHint("it is %s", render.EnumText(status.GetPhase()))
+}
+
+// hostArgs returns ssh options that verify the host key against the cluster's authorities and the keys that the agent reported.
+// Older agents report no keys; theirs are remembered on first use, by machine ID.
+func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv1.Machine) ([]string, error) {
+	lines, err := authorityLines(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	alias := m.GetSpec().GetFqdn()
+	for _, key := range m.GetStatus().GetFacts().GetSshHostKeys() {
+		lines = append(lines, alias+" "+render.Clean(key))
+	}
+	if len(lines) == 0 || alias == "" || m.GetStatus().GetFacts() == nil {
+		known, err := knownHosts(c.Context.Name)
+		if err != nil {
+			return nil, err
+		}
+		return []string{
+			"-o", "HostKeyAlias=" + m.GetMetadata().GetName(), "-o", "UserKnownHostsFile=" + known, "-o", "StrictHostKeyChecking=accept-new",
+		}, nil
+	}
+	known := filepath.Join(dir, "known_hosts")
+	if err := os.WriteFile(known, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
+		return nil, errs.New(errs.Internal, "cannot write host keys: %w", err)
+	}
+	return []string{
+		"-o", "HostKeyAlias=" + alias, "-o", "UserKnownHostsFile=" + known, "-o", "GlobalKnownHostsFile=none",
+		"-o", "StrictHostKeyChecking=yes", "-o", "CheckHostIP=no", "-o", "UpdateHostKeys=no",
+	}, nil
+}
+
+// accountOf returns the account to log in as, or an error if the pool has none.
+func accountOf(ctx context.Context, c *session.Client, pool string, principals []string) (string, error) {
+	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool})
+	if err != nil {
+		return "", err
+	}
+	if account := accountIn(p, principals); account != "" {
+		return account, nil
+	}
+	return "", errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool).
+		WithHint("declare one in spec.users, pass -l USER, or use `provisionr exec`")
+}
+
+// accountIn returns the account with the caller's name, else the first that the caller's roles may use, else "". Without a
+// certificate it is the first admin account.
+func accountIn(p *provisionrv1.Pool, principals []string) string {
+	var admin, other string
+	for _, u := range p.GetSpec().GetUsers() {
+		switch {
+		case u.Absent:
+		case len(principals) > 0 && u.Name == principals[0]:
+			return u.Name
+		case u.Admin && admin == "":
+			admin = u.Name
+		case !u.Admin && other == "":
+			other = u.Name
+		}
+	}
+	if admin != "" && (len(principals) == 0 || slices.Contains(principals, "role:admin")) {
+		return admin
+	}
+	if other != "" && len(principals) > 0 {
+		return other
+	}
+	return ""
+}
+
+// knownHosts returns the path of the context's known_hosts file, and creates its directory.
+func knownHosts(contextName string) (string, error) {
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(filepath.Dir(path), "known_hosts.d")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", errs.New(errs.Invalid, "cannot remember host keys: %w", err)
+	}
+	return filepath.Join(dir, filepath.Base(contextName)), nil
+}

@@ -1,0 +1,166 @@
+package machine
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+)
+
+// The names of a key and its certificate.
+const (
+	keyFile         = "id_ed25519"
+	certificateFile = "id_ed25519-cert.pub"
+)
+
+// ensureKey returns the public key of the key in dir, which it generates if necessary. Keeping the key lets a running ssh read
+// it together with either the old or the renewed certificate.
+func ensureKey(dir string) (ssh.PublicKey, error) {
+	path := filepath.Join(dir, keyFile)
+	if data, err := os.ReadFile(path); err == nil {
+		if key, err := ssh.ParsePrivateKey(data); err == nil {
+			return key.PublicKey(), nil
+		}
+	}
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot make key: %w", err)
+	}
+	block, err := ssh.MarshalPrivateKey(private, "")
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot encode key: %w", err)
+	}
+	if err := pki.WriteFile(path, pem.EncodeToMemory(block)); err != nil {
+		return nil, err
+	}
+	return ssh.NewPublicKey(public)
+}
+
+// certify puts a key and a new certificate for it into dir. It returns the certificate's principals, or nil if the cluster
+// issues no certificate to this caller.
+func certify(ctx context.Context, c *session.Client, dir string, ttl time.Duration) ([]string, error) {
+	wire, err := ensureKey(dir)
+	if err != nil {
+		return nil, err
+	}
+	signed, err := c.Access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(wire)), ttl))
+	switch kind := errs.KindOf(errs.FromRPC(err)); {
+	case err == nil:
+	case kind == errs.Denied || kind == errs.Unsupported || kind == errs.Unavailable:
+		return nil, nil
+	default:
+		return nil, err
+	}
+	return signed.Principals, pki.WriteFile(filepath.Join(dir, certificateFile), []byte(signed.Certificate+"\n"))
+}
+
+func signRequest(publicKey string, ttl time.Duration) *provisionrv1.SignSshKeyRequest {
+	r := &provisionrv1.SignSshKeyRequest{PublicKey: publicKey}
+	if ttl > 0 {
+		r.Ttl = durationpb.New(ttl)
+	}
+	return r
+}
+
+// authorityLines returns the known_hosts(5) lines that trust the cluster's host certificates. Older servers have none.
+func authorityLines(ctx context.Context, c *session.Client) ([]string, error) {
+	found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
+	if errs.Is(errs.FromRPC(err), errs.Unsupported) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var patterns []string
+	for _, domain := range found.Domains {
+		patterns = append(patterns, "*."+domain)
+	}
+	var lines []string
+	for _, key := range found.PublicKeys {
+		if len(patterns) > 0 {
+			lines = append(lines, render.Clean("@cert-authority "+strings.Join(patterns, ",")+" "+key))
+		}
+	}
+	return lines, nil
+}
+
+func newSSHConfig(o *session.Options) *cobra.Command {
+	return &cobra.Command{
+		Use:   "config",
+		Short: "Print the configuration for using plain ssh",
+		Long: `Print lines for ~/.ssh/known_hosts and ~/.ssh/config, so that plain ssh trusts the machines' host
+keys and uses the certificate from "provisionr ssh sign".
+
+Your resolver must forward queries for the cluster's domain to the servers. If it does not, use
+"provisionr ssh setup".`,
+		Args: cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			lines, err := authorityLines(ctx, c)
+			if err != nil {
+				return err
+			}
+			if len(lines) == 0 {
+				return errs.New(errs.Unavailable, "the cluster has no SSH authority yet").WithHint("it is created once all servers run this version")
+			}
+			found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "# ~/.ssh/known_hosts\n%s\n\n# ~/.ssh/config\n", strings.Join(lines, "\n"))
+			for _, domain := range found.Domains {
+				fmt.Fprintf(o.Streams.Out, "Host *.%s\n    StrictHostKeyChecking yes\n    CertificateFile ~/.ssh/%s\n", render.Clean(domain), certificateFile)
+			}
+			return nil
+		}),
+	}
+}
+
+func newSSHSign(o *session.Options) *cobra.Command {
+	var ttl time.Duration
+	cmd := &cobra.Command{
+		Use:   "sign FILE.pub",
+		Short: "Get a certificate for your own key, for use with plain ssh",
+		Long: `Get a certificate for a public key, issued for your name and role.
+
+It is written next to the key as FILE-cert.pub, where ssh and ssh-add find it.`,
+		Args: cobra.ExactArgs(1),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			base, ok := strings.CutSuffix(args[0], ".pub")
+			if !ok {
+				return errs.New(errs.Invalid, "cannot certify %s: it is not a public key file", args[0]).WithHint("pass a .pub file, for example ~/.ssh/id_ed25519.pub")
+			}
+			key, err := os.ReadFile(args[0])
+			if err != nil {
+				return errs.New(errs.Invalid, "cannot read the public key: %w", err)
+			}
+			signed, err := c.Access.SignSshKey(ctx, signRequest(string(key), ttl))
+			if err != nil {
+				return err
+			}
+			if err := os.WriteFile(base+"-cert.pub", []byte(signed.Certificate+"\n"), 0o644); err != nil {
+				return errs.New(errs.Invalid, "cannot write the certificate: %w", err)
+			}
+			fmt.Fprintf(o.Streams.Out, "%s-cert.pub is good until %s as %s\n", base, signed.Expires.AsTime().Local().Format("2006-01-02 15:04"),
+				strings.Join(signed.Principals, ", "))
+			return nil
+		}),
+	}
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "certificate lifetime (default: 1h)")
+	return cmd
+}

@@ -1,0 +1,42 @@
+package network
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// NewDNS returns the command `dns`.
+func NewDNS(o *session.Options) *cobra.Command {
+	var (
+		f    render.Output
+		zone string
+	)
+	records := &cobra.Command{
+		Use:   "records",
+		Short: "List all DNS records",
+		Args:  cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			r, err := c.Infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Zone: zone})
+			if err != nil {
+				return err
+			}
+			v := render.View{Kind: "record", Wide: 4, Name: func(m proto.Message) string { return m.(*provisionrv1.Record).GetName() },
+				Header: []string{"NAME", "TTL", "TYPE", "DATA", "ZONE"},
+				Row: render.RowOf(func(r *provisionrv1.Record) []any {
+					return []any{r.GetName(), render.Decimal(r.GetTtl()), r.GetType(), r.GetData(), r.GetZone()}
+				})}
+			v.Items = render.Messages(r.Records)
+			return v.Print(o.Streams, f)
+		}),
+	}
+	f.Register(records)
+	records.Flags().StringVar(&zone, "zone", "", "only the zone with this domain")
+	return session.Group("dns", "Inspect DNS records and manage DNSSEC keys",
+		records, newZoneKeys(o), newDS(o), newRollKey(o), newActivateKey(o))
+}

@@ -1,0 +1,2 @@
+// Package network has the commands dns, vpn and reach.
+package network

@@ -1,0 +1,79 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// NewReach returns the command `reach`.
+func NewReach(o *session.Options) *cobra.Command {
+	var list render.Output
+	var from, port string
+	cmd := &cobra.Command{
+		Use:   "reach [POOL]",
+		Short: "Show which sources can reach which ports",
+		Long: `Show which sources can reach which ports of one pool or all pools, and which firewall rule allows
+it.
+
+A source is a pool, a single machine (if rules treat it separately), network (other hosts in the
+pool's network), vpn, outside, or an address from a rule. Closed ports are shown only with --port.`,
+		Example: `  provisionr reach db
+  provisionr reach db --from web --port 5432
+  provisionr reach --from outside -o json`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			req := &provisionrv1.ListReachRequest{From: from}
+			if len(args) > 0 {
+				req.To = args[0]
+			}
+			if port != "" {
+				number, protocol, _ := strings.Cut(port, "/")
+				n, err := strconv.ParseUint(number, 10, 16)
+				if err != nil || n == 0 || protocol != "" && protocol != "tcp" && protocol != "udp" {
+					return errs.New(errs.Invalid, "invalid port %q", port).WithHint("for example 5432 or 53/udp")
+				}
+				req.Port, req.Protocol = uint32(n), protocol
+			}
+			r, err := c.Pools.ListReach(ctx, req)
+			if err != nil {
+				return err
+			}
+			return reaches(r.Reaches).Print(o.Streams, list)
+		}),
+	}
+	list.Register(cmd, "table", "json", "yaml")
+	cmd.Flags().StringVar(&from, "from", "", "source: a pool, a machine, network, vpn, outside, or an address")
+	cmd.Flags().StringVar(&port, "port", "", "port, for example 5432 or 53/udp")
+	return cmd
+}
+
+func reaches(all []*provisionrv1.Reach) render.View {
+	v := render.View{Kind: "open port", Header: []string{"TO", "FROM", "PORTS", "OPEN", "RULE", "CLOUD"}, Wide: 6, Items: render.Messages(all)}
+	v.Row = func(m proto.Message) []any {
+		r := m.(*provisionrv1.Reach)
+		ports := fmt.Sprintf("%s %d", r.Protocol, r.First)
+		if r.Last != r.First {
+			ports += fmt.Sprintf("-%d", r.Last)
+		}
+		open, rule := render.Cell{Text: "no", Style: render.Red}, cmp.Or(r.Rule, "none allows it")
+		if r.Open {
+			open = render.Cell{Text: "yes", Style: render.Green}
+		}
+		return []any{r.To, r.From, ports, open, rule, r.Cloud}
+	}
+	return v
+}

@@ -1,0 +1,152 @@
+package object
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// WatchedKinds are the kinds that `get --watch` and `wait` support.
+var WatchedKinds = []string{"pools", "machines", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "workflows", "workflow-runs"}
+
+// Set holds objects by their metadata name. A changed object is a new message.
+type Set map[string]proto.Message
+
+// Watch calls see with the selected objects of a kind, initially and after each change, until it returns true or an error.
+func Watch(ctx context.Context, c *session.Client, r Resource, f GetFlags, names []string, see func(Set) (bool, error)) error {
+	selector, err := f.selector(r)
+	if err != nil {
+		return err
+	}
+	objects, v := Set{}, r.View()
+	for delta, err := range c.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{r.Name}, Pool: f.pool}) {
+		switch {
+		case err != nil:
+			return err
+		case delta.GetPut() != nil:
+			id, m := spec.Name(delta.GetPut()), spec.Message(delta.GetPut())
+			gone := delta.GetPut().GetMachine().GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE
+			named := len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return v.HasName(m, name) })
+			if !named || gone && !f.gone || !selector.Matches(m) {
+				delete(objects, id)
+			} else if !proto.Equal(objects[id], m) {
+				objects[id] = m
+			}
+		case delta.GetRemoved() != nil:
+			delete(objects, delta.GetRemoved().GetName())
+		case delta.GetRelist():
+			clear(objects)
+		default:
+			if done, err := see(objects); done || err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// objectChange is an object that was added to the selection, modified, or removed from it.
+type objectChange struct {
+	event       string
+	object, old proto.Message
+}
+
+func runWatch(ctx context.Context, c *session.Client, s render.Streams, r Resource, f GetFlags, names []string) error {
+	v := r.View()
+	var write func([]objectChange) error
+	switch f.output.Format {
+	case "json":
+		write = func(changes []objectChange) error { return writeChangeLines(s.Out, changes) }
+	case "table":
+		v.Header = v.Header[:v.Wide]
+		fallthrough
+	case "wide":
+		write = (&watchTable{out: s.Out, view: v}).write
+	default:
+		return errs.New(errs.Invalid, "cannot watch as %q", f.output.Format).WithHint("with --watch, -o takes table, wide, json")
+	}
+	var before Set
+	return Watch(ctx, c, r, f, names, func(now Set) (bool, error) {
+		changes := changesBetween(before, now)
+		slices.SortStableFunc(changes, func(a, b objectChange) int { return render.CompareSlots(v.Name(a.object), v.Name(b.object)) })
+		before = maps.Clone(now)
+		return false, write(changes)
+	})
+}
+
+func changesBetween(before, now Set) []objectChange {
+	var changes []objectChange
+	for id, m := range before {
+		if now[id] == nil {
+			changes = append(changes, objectChange{"removed", m, nil})
+		}
+	}
+	for id, m := range now {
+		if old := before[id]; old == nil {
+			changes = append(changes, objectChange{"added", m, nil})
+		} else if old != m {
+			changes = append(changes, objectChange{"modified", m, old})
+		}
+	}
+	return changes
+}
+
+func writeChangeLines(w io.Writer, changes []objectChange) error {
+	for _, c := range changes {
+		object, err := spec.MarshalJSON(c.object)
+		if err == nil {
+			err = json.NewEncoder(w).Encode(map[string]any{"event": c.event, "object": json.RawMessage(object)})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// watchTable prints a table in parts. Its columns only grow.
+type watchTable struct {
+	out  io.Writer
+	view render.View
+	// widest has the longest text of each column so far.
+	widest []string
+}
+
+func (w *watchTable) write(changes []objectChange) error {
+	skip, columns := 1, len(w.view.Header)
+	if w.widest == nil {
+		skip, w.widest = 0, append([]string{"EVENT   "}, w.view.Header...)
+	}
+	t := render.Table{Header: w.widest}
+	for _, c := range changes {
+		if row := w.view.Row(c.object)[:columns]; c.old == nil || !slices.Equal(row, w.view.Row(c.old)[:columns]) {
+			t.Add(append([]any{c.event}, row...)...)
+		}
+	}
+	lines := t.Lines(render.Colours(w.out))[skip:]
+	for _, row := range t.Rows {
+		for i, c := range row {
+			if len(c.Text) > len(w.widest[i]) {
+				w.widest[i] = c.Text
+			}
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintln(w.out, strings.Join(lines, "\n"))
+	return err
+}

@@ -1,0 +1,139 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// waitFlags bound the wait for pools.
+type waitFlags struct {
+	timeout time.Duration
+}
+
+func (f *waitFlags) register(cmd *cobra.Command) {
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "stop waiting after this time; 0 means no limit")
+}
+
+// bound returns ctx with the timeout.
+func (f *waitFlags) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if f.timeout <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, f.timeout)
+}
+
+type applyFlags struct {
+	manifest    manifestFlags
+	wait        waitFlags
+	text        preview.Text
+	yes, noWait bool
+	atOnce      bool
+}
+
+// NewApply returns the command `apply`.
+func NewApply(o *session.Options) *cobra.Command {
+	var f applyFlags
+	cmd := &cobra.Command{
+		Use:   "apply -f FILE",
+		Short: "Apply a manifest and wait until its pools are ready",
+		Long: `Create or update all objects in a manifest, atomically.
+
+The command shows the plan, starting with anything it would remove, and asks for confirmation. It
+then reports progress until the change is proven on every machine. By default one machine gets the
+change first, and service restarts stay within safety.maxUnavailable.
+
+The exit code is 1 if the change is halted, rolled back, or superseded by another one before it is
+proven. Ctrl-C stops the waiting, not the rollout.
+
+In an emergency, --at-once changes all machines together, even if that causes an outage.`,
+		Example: `  provisionr apply -f examples/zookeeper.yaml --ssh-key ~/.ssh/id_ed25519.pub
+  provisionr apply -f pools/ --yes --no-wait`,
+		Args: cobra.NoArgs,
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		objects, err := f.manifest.read(cmd.Context(), o.Streams)
+		if err != nil {
+			return err
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			return runApply(ctx, c, o.Streams, f, objects)
+		})(cmd, args)
+	}
+	f.manifest.register(cmd)
+	f.wait.register(cmd)
+	f.text.Register(cmd)
+	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&f.atOnce, "at-once", false, "for emergencies: change all machines together, even if that causes an outage")
+	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for pools to become ready")
+	return cmd
+}
+
+func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyFlags, objects []*provisionrv1.Object) error {
+	plan, err := preview.Request(ctx, c, objects)
+	if err != nil {
+		return err
+	}
+	f.text.Changes(s.Out, plan.Changes)
+	if n := preview.CountRefused(plan.Changes); n > 0 {
+		return preview.ProviderRefusal(n)
+	}
+	var pools []string
+	for _, o := range objects {
+		if p := o.GetPool(); p != nil {
+			pools = append(pools, p.GetMetadata().GetName())
+		}
+	}
+	n, together := preview.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
+	if n > 0 || together {
+		var question strings.Builder
+		f.text.Losses(&question, plan.Changes)
+		if together {
+			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
+		}
+		fmt.Fprintf(&question, "apply %s?", render.Counted(n, "change"))
+		if err := session.Confirm(ctx, s, f.yes, question.String()); err != nil {
+			return err
+		}
+	}
+	if n > 0 && !f.yes {
+		if err := preview.StillPlanned(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan.Changes); err != nil {
+			return err
+		}
+	}
+	goals := goalsOf(pools, false)
+	if n > 0 {
+		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: session.RequestID()})
+		if err != nil {
+			return err
+		}
+		for _, change := range applied.GetChanges() {
+			if i := slices.Index(pools, change.GetName()); i >= 0 && change.GetKind() == "Pool" {
+				goals[i].generation = change.GetGeneration()
+			}
+		}
+		fmt.Fprintln(s.Out, "applied")
+	}
+	if together {
+		for _, pool := range pools {
+			r, err := c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, AtOnce: true, RequestId: session.RequestID()})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(s.Out, render.Clean(r.GetMessage()))
+		}
+	}
+	if f.noWait || len(pools) == 0 {
+		return nil
+	}
+	return untilReady(ctx, c, s, f.wait, goals...)
+}

@@ -1,0 +1,234 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+)
+
+// NewDescribe returns the command `describe`.
+func NewDescribe(o *session.Options) *cobra.Command {
+	pool := &cobra.Command{
+		Use:               "pool NAME",
+		Short:             "Show the details of a pool",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return describePool(ctx, c, o.Streams.Out, args[0])
+		}),
+	}
+	machine := &cobra.Command{
+		Use:               "machine NAME",
+		Short:             "Show the details of a machine",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return describeMachine(ctx, c, o.Streams.Out, args[0])
+		}),
+	}
+	return session.Group("describe", "Show the details of a pool or machine", pool, machine)
+}
+
+// describedEvents is how many events a description shows.
+const describedEvents = 12
+
+func writeRecent(d render.Details, list []*provisionrv1.Event) error {
+	if len(list) == 0 {
+		return nil
+	}
+	d.Title("Events")
+	for _, e := range list {
+		if err := object.WriteEvent(d.Out, "text", e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func describePool(ctx context.Context, c *session.Client, w io.Writer, name string) error {
+	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	machines, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: name})
+	if err != nil {
+		return err
+	}
+	proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: name})
+	if err != nil {
+		return err
+	}
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: name, Limit: describedEvents})
+	if err != nil {
+		return err
+	}
+	change, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
+	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
+		return err
+	}
+	d, s := render.Details{Out: w}, p.GetSpec()
+	render.WriteFailures(w, p.GetStatus().GetFailures()...)
+	d.Field("pool", name)
+	d.Field("state", p.GetStatus().GetState())
+	d.Field("message", p.GetStatus().GetMessage())
+	d.Field("ready", fmt.Sprintf("%d of %d", findings.Ready(p.GetStatus()), s.GetSize()))
+	d.Field("up to date", fmt.Sprintf("%d of %d", findings.UpToDate(p.GetStatus()), s.GetSize()))
+	d.Field("generation", render.Decimal(p.GetMetadata().GetGeneration()))
+	if change != nil {
+		d.Field("change", fmt.Sprintf("%s: %s", change.GetState(), change.GetReason()))
+		d.Field("rolls back", undoText(change))
+		d.Field("next", change.GetNext())
+		if len(change.GetRemedies()) > 0 {
+			d.Field("what you can do", "provisionr rollout status "+name+" lists the options")
+		}
+	}
+	for _, line := range p.GetStatus().GetOutlook() {
+		d.Field("outlook", line)
+	}
+	d.Field("created", render.Age(p.GetMetadata().GetCreated())+" ago")
+	d.Field("system", s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease())
+	d.Field("provider", s.GetProvider())
+	d.Field("network", s.GetNetwork())
+	d.Field("zone", s.GetZone())
+	d.Field("aliases", strings.Join(s.GetAliases(), ", "))
+	var contents []string
+	for _, part := range []struct {
+		n    int
+		noun string
+	}{
+		{len(s.GetPackages()), "package"}, {len(s.GetFiles()), "file"}, {len(s.GetUsers()), "user"},
+		{len(s.GetServices()), "service"}, {len(s.GetFirewall().GetRules()), "firewall rule"},
+	} {
+		contents = append(contents, render.Counted(part.n, part.noun))
+	}
+	d.Field("assumptions", strings.Join(contents, ", "))
+	if len(machines.Machines) > 0 {
+		d.Title("Machines")
+		v := object.MachineView()
+		t := render.Table{Header: v.Header[:v.Wide]}
+		for _, m := range render.SortedMachines(machines.Machines) {
+			t.Add(v.Row(m)[:v.Wide]...)
+		}
+		if err := t.Write(w, render.Colours(w)); err != nil {
+			return err
+		}
+	}
+	var shown []*provisionrv1.Failure
+	for _, f := range p.GetStatus().GetFailures() {
+		shown = append(shown, f.GetFailure())
+	}
+	writeProofs(d, matrix{findings.NewSheet(p, proofs)}, shown...)
+	return writeRecent(d, events.Events)
+}
+
+// proofs prints the results that are not proven, and the totals.
+func writeProofs(d render.Details, m matrix, shown ...*provisionrv1.Failure) {
+	if len(m.Assumptions) > 0 {
+		d.Title("Proofs")
+		m.writeResults(d.Out, shown...)
+		m.writeTotals(d.Out)
+	}
+}
+
+func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name string) error {
+	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	id := m.GetMetadata().GetName()
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Machine: id, Limit: describedEvents})
+	if err != nil {
+		return err
+	}
+	proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: m.GetSpec().GetPool()})
+	if err != nil {
+		return err
+	}
+	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: m.GetSpec().GetPool()})
+	if err != nil {
+		return err
+	}
+	d := render.Details{Out: w}
+	writeMachine(d, m)
+	if !findings.Leaves(m) {
+		own := matrix{findings.NewSheet(pool, proofs)}
+		own.Machines = []*provisionrv1.Machine{m}
+		writeProofs(d, own, m.GetStatus().GetFailure())
+	}
+	return writeRecent(d, events.Events)
+}
+
+func writeMachine(d render.Details, m *provisionrv1.Machine) {
+	s := m.GetStatus()
+	for _, f := range append([]*provisionrv1.Failure{s.GetFailure()}, s.GetWarnings()...) {
+		if f != nil {
+			render.WriteFailure(d.Out, findings.Name(m), f)
+			fmt.Fprintln(d.Out)
+		}
+	}
+	d.Field("machine", findings.Name(m))
+	d.Field("id", m.GetMetadata().GetName())
+	d.Field("fqdn", m.GetSpec().GetFqdn())
+	d.Field("pool", m.GetSpec().GetPool())
+	d.Field("phase", render.EnumText(s.GetPhase())+" for "+render.Age(s.GetSince()))
+	if s.GetFailure() == nil {
+		d.Field("reason", s.GetReason())
+	}
+	if s.GetStillServes() {
+		d.Field("serving", findings.StillServes)
+	}
+	if job := s.GetJob(); job != nil {
+		d.Field("job", strings.TrimSuffix(job.GetState()+" for "+render.Age(job.GetSince())+": "+job.GetError(), ": "))
+	}
+	d.Field("quarantined", s.GetQuarantined())
+	d.Field("address", s.GetAddress())
+	d.Field("vpn address", s.GetVpnAddress())
+	d.Field("provider", m.GetSpec().GetProvider())
+	d.Field("provider id", s.GetProviderId())
+	d.Field("launch attempt", render.Decimal(s.GetAttempt()))
+	d.Field("boot stage", s.GetBootStage())
+	if a := s.GetAgent(); a != nil {
+		d.Field("agent", a.GetVersion())
+		d.Field("converged", fmt.Sprintf("%v, generation %d", a.GetConverged(), a.GetPoolGeneration()))
+		if s.GetProvenGeneration() > 0 {
+			d.Field("proven", "generation "+render.Decimal(s.GetProvenGeneration()))
+		}
+		if a.GetFailure() == nil {
+			d.Field("agent says", a.GetMessage())
+		}
+	}
+	if g := s.GetRelease(); g > s.GetProvenGeneration() {
+		d.Field("early wave", fmt.Sprintf("generation %d", g))
+	}
+	if t := s.GetTurn(); t != nil {
+		d.Field("has its turn", fmt.Sprintf("for %s, until %s at most: %s", render.Age(t.GetSince()), t.GetDeadline().AsTime().Local().Format("15:04:05"), t.GetReason()))
+	} else if held := s.GetAgent().GetInterrupts(); len(held) > 0 {
+		d.Field("needs a turn for", strings.Join(held, ", "))
+	}
+	d.Field("to be replaced", s.GetReplace())
+	if f := s.GetFacts(); f != nil {
+		d.Field("system", strings.TrimSpace(f.GetOsRelease()+" "+f.GetKernel()+" "+f.GetArchitecture()))
+		d.Field("must boot again", f.GetRebootRequired())
+		for _, disk := range f.GetFilesystems() {
+			d.Field("file system", disk.GetPath()+": "+findings.Usage(disk))
+		}
+	}
+	if r := s.GetReboot(); r != nil {
+		d.Field("boots again", fmt.Sprintf("asked %s ago: %s", render.Age(r.GetSince()), r.GetReason()))
+	}
+	if e := s.GetEvidence().GetConsole(); e != "" {
+		d.Title("Console of the failed boot")
+		fmt.Fprintln(d.Out, strings.TrimRight(render.StripControls(e), "\n"))
+	}
+}

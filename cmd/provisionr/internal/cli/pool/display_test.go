@@ -1,0 +1,92 @@
+package pool
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func machines(n int, phase provisionrv1.Phase) []*provisionrv1.Machine {
+	var out []*provisionrv1.Machine
+	for i := range n {
+		out = append(out, &provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("m-%d", i)},
+			Spec:     &provisionrv1.MachineSpec{Pool: "web", Slot: fmt.Sprintf("web-%d", i+1), Index: uint32(i + 1)},
+			Status:   &provisionrv1.MachineStatus{Phase: phase, Reason: strings.Repeat("long reason ", 30)},
+		})
+	}
+	return out
+}
+
+// Each drawing goes back over exactly the lines of the one before, and none is wider or higher than the terminal.
+func TestScreenRedrawsInPlace(t *testing.T) {
+	var out bytes.Buffer
+	d := &screenDisplay{out: &out, width: 100, height: 12}
+	drawn := 0
+	for _, now := range []scene{
+		{},
+		{machines: machines(3, provisionrv1.Phase_PHASE_BOOTING)},
+		{machines: append(machines(30, provisionrv1.Phase_PHASE_READY), machines(30, provisionrv1.Phase_PHASE_BOOTING)...)},
+		{machines: machines(2, provisionrv1.Phase_PHASE_READY)},
+	} {
+		out.Reset()
+		d.update(now)
+		text := out.String()
+		back := fmt.Sprintf("\x1b[%dA\r\x1b[J", drawn)
+		if drawn > 0 && !strings.HasPrefix(text, back) {
+			t.Errorf("after %d lines it begins with %q", drawn, text[:min(20, len(text))])
+		}
+		drawn = strings.Count(text, "\n")
+		if drawn >= d.height {
+			t.Errorf("%d lines on a terminal of %d", drawn, d.height)
+		}
+		for line := range strings.Lines(strings.TrimPrefix(text, back)) {
+			if len([]rune(strings.TrimSpace(line))) > d.width {
+				t.Errorf("line of %d columns: %q", len(line), line)
+			}
+		}
+	}
+	out.Reset()
+	d.note("waiting\nfor a server")
+	d.finish(scene{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
+	if got := out.String(); !strings.Contains(got, "waiting for a server\n\x1b[1A") {
+		t.Errorf("a note is not drawn over: %q", got)
+	}
+}
+
+func TestLinesOnlyWhenSomethingChanges(t *testing.T) {
+	var out bytes.Buffer
+	d := &lineDisplay{out: &out, phases: map[string]provisionrv1.Phase{}}
+	for range 3 {
+		d.update(scene{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
+	}
+	d.note("waiting")
+	d.note("waiting")
+	if got := out.String(); got != "web-1 ready\nwaiting\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestSignsAndFields(t *testing.T) {
+	var out bytes.Buffer
+	preview.Text{}.Changes(&out, []*provisionrv1.Change{
+		{Action: "update", Kind: "Pool", Name: "web", Warnings: []string{"machines are replaced"}, Machines: []string{"replace web-1"},
+			Fields: []*provisionrv1.FieldChange{{Path: "spec.size", Before: "1", After: "2"}, {Path: "spec.zone", Before: "a"}, {Path: "spec.network", After: "n"}}},
+		{Action: "none", Kind: "Zone", Name: "default"},
+	})
+	want := `~ pool web: update
+    spec.size: 1 -> 2
+    spec.zone: a -> (none)
+    spec.network: n
+  machine: replace web-1
+  warning: machines are replaced
+plan: 0 to create, 1 to change, 1 as they are
+`
+	if out.String() != want {
+		t.Errorf("got\n%s", out.String())
+	}
+}

@@ -1,0 +1,89 @@
+package pool
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+type planFlags struct {
+	manifest manifestFlags
+	output   render.Output
+	text     preview.Text
+	// machines asks the machines; timeout is how long each may take.
+	machines bool
+	timeout  time.Duration
+}
+
+// NewPlan returns the command `plan`.
+func NewPlan(o *session.Options) *cobra.Command {
+	var f planFlags
+	cmd := &cobra.Command{
+		Use:   "plan -f FILE | plan --machines [-f FILE] [POOL]",
+		Short: "Show what applying a manifest would change",
+		Long: `Show what applying a manifest would change, without changing anything.
+
+The exit code is 0 if nothing would change, 2 if something would, and 1 on an error, including a
+change that a provider rejects.
+
+With --machines, each connected machine reports the files, packages and other resources it would
+change. Without a manifest, machines report how they differ from their current desired state. An
+unreachable machine counts as a change.`,
+		Example: `  provisionr plan -f examples/web.yaml
+  provisionr plan --machines -f examples/web.yaml
+  provisionr plan --machines web`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && !f.machines {
+			return errs.New(errs.Invalid, "cannot plan %q: a pool name requires --machines", args[0]).WithHint("pass a manifest with -f")
+		}
+		var objects []*provisionrv1.Object
+		if !f.machines || len(f.manifest.files) > 0 {
+			var err error
+			if objects, err = f.manifest.read(cmd.Context(), o.Streams); err != nil { // before a server is needed
+				return err
+			}
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if f.machines {
+				return runPlanMachines(ctx, c, o.Streams, f, objects, strings.Join(args, ""))
+			}
+			return runPlan(ctx, c, o.Streams, f, objects)
+		})(cmd, args)
+	}
+	f.manifest.register(cmd)
+	f.text.Register(cmd)
+	cmd.Flags().BoolVar(&f.machines, "machines", false, "show what would change on each machine")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long to wait for each machine")
+	f.output.Register(cmd, "text", "json", "yaml")
+	return cmd
+}
+
+func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFlags, objects []*provisionrv1.Object) error {
+	response, err := preview.Request(ctx, c, objects)
+	if err != nil {
+		return err
+	}
+	if err := f.output.Message(s.Out, response, func() { f.text.Changes(s.Out, response.Changes) }); err != nil {
+		return err
+	}
+	if n := preview.CountRefused(response.Changes); n > 0 {
+		return preview.ProviderRefusal(n)
+	}
+	if preview.CountChanging(response.Changes) > 0 {
+		return session.ExitChanges
+	}
+	return nil
+}

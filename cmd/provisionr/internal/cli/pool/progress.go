@@ -1,0 +1,161 @@
+package pool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// scene is a snapshot of the watched pools and their machines.
+type scene struct {
+	pools    []*provisionrv1.Pool
+	machines []*provisionrv1.Machine
+	// rollouts is empty if the servers are too old to report them.
+	rollouts []*provisionrv1.RolloutStatus
+}
+
+// pool returns a pool, or nil.
+func (s scene) pool(name string) *provisionrv1.Pool {
+	for _, p := range s.pools {
+		if p.GetMetadata().GetName() == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// rollout returns a pool's rollout status, or nil if the servers report none.
+func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
+	for _, r := range s.rollouts {
+		if r.GetPool() == pool {
+			return r
+		}
+	}
+	return nil
+}
+
+// poolWaiter waits for pools and displays their progress.
+type poolWaiter struct {
+	client  *session.Client
+	streams render.Streams
+	pools   []string
+	display display
+}
+
+// untilGone waits until none of the pools exists.
+func untilGone(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, pools []string) error {
+	return newPoolWaiter(c, s, pools).until(ctx, f, func(_ context.Context, now scene) (bool, error) { return len(now.pools) == 0, nil })
+}
+
+func newPoolWaiter(c *session.Client, s render.Streams, pools []string) *poolWaiter {
+	w := &poolWaiter{client: c, streams: s, pools: pools, display: &lineDisplay{out: s.Out, phases: map[string]provisionrv1.Phase{}}}
+	if width, height, ok := render.TerminalSize(s.Out); ok {
+		w.display = &screenDisplay{out: s.Out, width: width, height: height, colour: render.Colours(s.Out)}
+	}
+	return w
+}
+
+// until shows each scene until done accepts one or fails. It outlasts servers that are slow or restart, also in calls that done makes.
+func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, scene) (bool, error)) error {
+	bounded, cancel := f.bound(ctx)
+	defer cancel()
+	var (
+		now   scene
+		index uint64
+	)
+	for {
+		ok := false
+		next, newest, err := w.pollScene(bounded, index)
+		if err == nil {
+			now, index = next, newest
+			w.display.update(now)
+			ok, err = done(bounded, now)
+		}
+		switch {
+		case ok:
+			w.display.finish(now)
+			return nil
+		case bounded.Err() != nil:
+			w.display.finish(now)
+			return w.waitError(ctx, f, now)
+		case errs.Is(errs.FromRPC(err), errs.Timeout):
+			// Either our deadline passed or the server was slow. The next iteration finds out which.
+			session.Pause(bounded, time.Second)
+		case errs.Is(errs.FromRPC(err), errs.Unavailable):
+			// Keep waiting while servers restart or fail over.
+			w.display.note("waiting for a server: " + err.Error())
+			index = 0
+			session.Pause(bounded, time.Second)
+		case err != nil:
+			w.display.finish(now)
+			return err
+		default:
+			session.Pause(bounded, minPollInterval)
+		}
+	}
+}
+
+// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
+const minPollInterval = 100 * time.Millisecond
+
+// pollScene long-polls for a change after index and returns the current scene.
+func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
+	machines, err := w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
+		Index: index, Wait: durationpb.New(w.display.pollTimeout()),
+	})
+	if err != nil {
+		return scene{}, 0, err
+	}
+	pools, err := w.client.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	if err != nil {
+		return scene{}, 0, err
+	}
+	if pools.GetVersion().GetIndex() > machines.GetVersion().GetIndex() {
+		// Read the machines again, so that a ready pool is not shown with outdated machine phases.
+		if machines, err = w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{}); err != nil {
+			return scene{}, 0, err
+		}
+	}
+	rollouts, err := w.client.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
+	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
+		return scene{}, 0, err
+	}
+	now := scene{
+		rollouts: slices.DeleteFunc(rollouts.GetRollouts(), func(r *provisionrv1.RolloutStatus) bool { return !slices.Contains(w.pools, r.GetPool()) }),
+		pools:    slices.DeleteFunc(pools.Pools, func(p *provisionrv1.Pool) bool { return !slices.Contains(w.pools, p.GetMetadata().GetName()) }),
+		machines: slices.DeleteFunc(render.SortedMachines(machines.Machines), func(m *provisionrv1.Machine) bool {
+			return !slices.Contains(w.pools, m.GetSpec().GetPool())
+		}),
+	}
+	return now, machines.GetVersion().GetIndex(), nil
+}
+
+func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now scene) error {
+	names := strings.Join(w.pools, ", ")
+	if errors.Is(ctx.Err(), context.Canceled) {
+		fmt.Fprintf(w.streams.Err, "stopped watching %s: the change continues in the background\nhint: follow it with `provisionr rollout status`, or pause it with `provisionr rollout pause %s`\n", names, w.pools[0])
+		return session.ExitInterrupted
+	}
+	for _, r := range now.rollouts {
+		if r.GetAsks() || r.GetState() == "paused" {
+			return rolloutError(r, fmt.Sprintf("waiting for %s took longer than %s: pool %s is %s: %s", names, f.timeout, r.GetPool(), r.GetState(), r.GetReason()))
+		}
+	}
+	var failures []*provisionrv1.SlotFailure
+	for _, r := range now.rollouts {
+		failures = append(failures, failuresIn(r)...)
+	}
+	return render.WithFailures(errs.New(errs.Timeout, "waiting for %s took longer than %s: the change continues in the background", names, f.timeout).
+		WithHint("`provisionr rollout status %s` shows what it is waiting for", w.pools[0]), failures)
+}

@@ -1,0 +1,120 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// NewRollout returns the command `rollout`.
+func NewRollout(o *session.Options) *cobra.Command {
+	c := session.Group("rollout", "Inspect and control rollouts",
+		newRolloutStatus(o), newRolloutPause(o), newRolloutResume(o), newRolloutAbort(o), newRolloutUndo(o), newRolloutHistory(o),
+		newRolloutImage(o))
+	c.Long = `Inspect and control rollouts.
+
+A change reaches a pool in waves: by default one machine first, then the rest once it is proven.
+Healthy machines take turns for disruptive steps, within spec.safety.maxUnavailable. If the change
+fails on a machine, the rollout halts and the remaining machines stay unchanged.`
+	return c
+}
+
+// poolOrAll reads the one argument of a command that takes a pool or --all.
+func poolOrAll(all bool, args []string) (string, error) {
+	switch {
+	case all && len(args) > 0:
+		return "", errs.New(errs.Invalid, "cannot combine a pool name with --all").WithHint("use one or the other")
+	case all:
+		return "", nil
+	case len(args) == 0:
+		return "", errs.New(errs.Invalid, "no pool is given").WithHint("pass a pool name or --all")
+	}
+	return args[0], nil
+}
+
+// newSteerCommand builds a command that controls one pool's rollout. If all is not nil, the command also accepts --all.
+func newSteerCommand(o *session.Options, use, short, long string, all *bool, steer func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
+	var f render.Output
+	cmd := &cobra.Command{
+		Use: use, Short: short, Long: long, Args: cobra.MaximumNArgs(1), ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			pool, err := poolOrAll(all != nil && *all, args)
+			if err != nil {
+				return err
+			}
+			return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+				r, err := steer(ctx, c, pool)
+				if err != nil {
+					return err
+				}
+				return f.Message(o.Streams.Out, r, func() { fmt.Fprintln(o.Streams.Out, render.Clean(r.GetMessage())) })
+			})(cmd, args)
+		},
+	}
+	if all == nil {
+		cmd.Args = cobra.ExactArgs(1)
+	} else {
+		cmd.Flags().BoolVar(all, "all", false, "apply to all pools")
+	}
+	f.Register(cmd, "text", "json", "yaml")
+	return cmd
+}
+
+func newRolloutPause(o *session.Options) *cobra.Command {
+	var all bool
+	var reason string
+	cmd := newSteerCommand(o, "pause POOL | pause --all", "Stop interrupting healthy machines",
+		`Stop interrupting healthy machines until "rollout resume".
+
+Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
+of the pauses of individual pools: resume each separately.`, &all,
+		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
+			return c.Rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: pool, Reason: reason, RequestId: session.RequestID()})
+		})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to show in rollout status")
+	return cmd
+}
+
+func newRolloutResume(o *session.Options) *cobra.Command {
+	var all bool
+	return newSteerCommand(o, "resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
+		`End a pause, retry a halted rollout, or approve a rollout that is waiting after its first wave.`, &all,
+		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
+			return c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: session.RequestID()})
+		})
+}
+
+func newRolloutAbort(o *session.Options) *cobra.Command {
+	var reason string
+	cmd := newSteerCommand(o, "abort POOL", "Halt a rollout",
+		`Halt a rollout. Machines that have not received the change stay as they are.
+
+Machines that already have the change keep it. Use "rollout undo" to revert them.`, nil,
+		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
+			return c.Rollouts.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: pool, Reason: reason, RequestId: session.RequestID()})
+		})
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
+	return cmd
+}
+
+func newRolloutImage(o *session.Options) *cobra.Command {
+	var id string
+	cmd := newSteerCommand(o, "image POOL", "Give a pool's new machines the newest image",
+		`Give a pool's new machines the image that its selector resolves to now.
+
+A pool keeps the image of its first machine when the vendor publishes another. This command replaces
+no machine. Try the image with "machine replace", and go back with --id.`, nil,
+		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
+			return c.Rollouts.AdoptImage(ctx, &provisionrv1.AdoptImageRequest{Pool: pool, Id: id, RequestId: session.RequestID()})
+		})
+	cmd.Flags().StringVar(&id, "id", "", "the ID of the image to use instead of the newest")
+	return cmd
+}

@@ -1,0 +1,159 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/findings"
+)
+
+func newRolloutStatus(o *session.Options) *cobra.Command {
+	var f render.Output
+	var wait bool
+	var bound waitFlags
+	cmd := &cobra.Command{
+		Use:   "status [POOL]",
+		Short: "Show a rollout's progress and what is blocking it",
+		Long: `Show the progress of a pool's rollout, what it is waiting for, what happens next, and the commands
+you can use to intervene. Without a pool, list all rollouts.
+
+With --wait, follow the current generation until it is proven on all machines. The exit code is 1 if
+it is halted, rolled back or superseded.`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if len(args) == 0 {
+				r, err := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
+				if err != nil {
+					return err
+				}
+				if wait {
+					var pools []string
+					for _, p := range r.GetRollouts() {
+						pools = append(pools, p.GetPool())
+					}
+					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools, false)...)
+				}
+				v := rolloutView()
+				v.Items = render.Messages(r.GetRollouts())
+				return v.Print(o.Streams, f)
+			}
+			if wait {
+				return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
+			}
+			r, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: args[0]})
+			if err != nil {
+				return err
+			}
+			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r) })
+		}),
+	}
+	f.Register(cmd, "table", "json", "yaml")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
+	bound.register(cmd)
+	return cmd
+}
+
+func rolloutView() render.View {
+	return render.View{Kind: "pool", Wide: 7,
+		Name:   func(m proto.Message) string { return m.(*provisionrv1.RolloutStatus).GetPool() },
+		Header: []string{"POOL", "GENERATION", "READY", "UP-TO-DATE", "STATE", "FOR", "WHY"},
+		Row: render.RowOf(func(r *provisionrv1.RolloutStatus) []any {
+			ready, upToDate := fmt.Sprintf("%d/%d", findings.ReadyIn(r), r.GetSize()), fmt.Sprintf("%d/%d", r.GetDone(), r.GetSize())
+			why := r.GetReason() + findings.Countdown(r.GetFailure().GetFailure())
+			return []any{r.GetPool(), render.Decimal(r.GetGeneration()), ready, upToDate, rolloutCell(r.GetState()), render.Age(r.GetStateSince()), why}
+		})}
+}
+
+func rolloutCell(state string) render.Cell {
+	switch state {
+	case "done", "proven":
+		return render.Cell{Text: state, Style: render.Green}
+	case "halted", "failing":
+		return render.Cell{Text: state, Style: render.Red}
+	}
+	return render.Cell{Text: render.OrDash(state), Style: render.Yellow}
+}
+
+// writeRollout prints one pool's rollout status, its machines and the suggested commands.
+func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
+	on := render.Colours(w)
+	render.WriteFailures(w, r.GetFailure())
+	state := rolloutCell(r.GetState())
+	line := fmt.Sprintf("pool %s, generation %d: %s", r.GetPool(), r.GetGeneration(), state.Style.Paint(state.Text, on))
+	if r.GetStateSince() != nil {
+		line += " for " + render.Age(r.GetStateSince())
+	}
+	fmt.Fprintln(w, line)
+	d := render.Details{Out: w}
+	d.Field("why", r.GetReason())
+	d.Field("changes", strings.Join(r.GetChanges(), ", "))
+	d.Field("rolls back", undoText(r))
+	d.Field("next", r.GetNext())
+	committed := render.Age(r.GetSince()) + " ago"
+	if by := r.GetCaller().GetName(); by != "" {
+		committed += " by " + by
+	}
+	if r.GetSince() != nil {
+		d.Field("committed", committed)
+	}
+	d.Field("ready", fmt.Sprintf("%d of %d", findings.ReadyIn(r), r.GetSize()))
+	upToDate := fmt.Sprintf("%d of %d", r.GetDone(), r.GetSize())
+	if r.GetSettled() != r.GetGeneration() {
+		upToDate += fmt.Sprintf("; later waves stay on generation %d", r.GetSettled())
+	}
+	d.Field("up to date", upToDate)
+	if len(r.GetMachines()) > 0 {
+		t := render.Table{Header: []string{"MACHINE", "GENERATION", "STATE", "FOR", "WHY"}}
+		for _, m := range r.GetMachines() {
+			t.Add(m.GetMachine(), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), rolloutMessage(m))
+		}
+		fmt.Fprintf(w, "\n%s\n", strings.Join(t.Lines(on), "\n"))
+	}
+	if undo := r.GetUndo(); undo.GetFailure() != nil {
+		d.Title("Why it was rolled back")
+		render.WriteFailure(w, undo.GetSlot(), findings.Past(undo.GetSlot(), undo.GetFailure()).GetFailure())
+	}
+	if len(r.GetRemedies()) > 0 {
+		d.Title("What you can do")
+		writeRemedies(w, r.GetRemedies())
+	}
+}
+
+// undoText says what the current generation rolls back and why, or returns "".
+func undoText(r *provisionrv1.RolloutStatus) string {
+	if r.GetUndo() == nil {
+		return ""
+	}
+	return fmt.Sprintf("generation %d, to the spec of generation %d: %s", r.GetGeneration()-1, r.GetUndo().GetTo(), findings.UndoCause(r.GetUndo()))
+}
+
+func rolloutMessage(m *provisionrv1.RolloutMachine) string {
+	switch {
+	case isAwaited(m):
+		return awaitedText(m)
+	case m.GetFailure() != nil:
+		return findings.Headline("", m.GetFailure())
+	}
+	return m.GetReason()
+}
+
+func writeRemedies(w io.Writer, remedies []*provisionrv1.Remedy) {
+	width := 0
+	for _, m := range remedies {
+		width = max(width, len(m.GetCommand()))
+	}
+	for _, m := range remedies {
+		fmt.Fprintf(w, "  %-*s  %s\n", width, render.Clean(m.GetCommand()), render.Clean(m.GetEffect()))
+	}
+}

@@ -1,0 +1,89 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// NewScale returns the command `scale`.
+func NewScale(o *session.Options) *cobra.Command {
+	var (
+		wait, yes bool
+		bound     waitFlags
+		text      preview.Text
+	)
+	cmd := &cobra.Command{
+		Use:   "scale POOL SIZE",
+		Short: "Resize a pool",
+		Long: `Resize a pool.
+
+When a pool shrinks, machines that are out of service are removed first, then those with the highest
+numbers. To choose the machine, use "provisionr machine remove". At a terminal, the command shows
+what would be lost and asks for confirmation.
+
+In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
+spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
+		Args: cobra.ExactArgs(2),
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		n, err := strconv.ParseUint(args[1], 10, 32)
+		if err != nil {
+			return errs.New(errs.Invalid, "cannot scale pool %s: %q is not a number of machines", args[0], args[1])
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if !yes && render.IsTerminal(o.Streams.In) {
+				if err := confirmShrinking(ctx, c, o.Streams, text, args[0], uint32(n)); err != nil {
+					return err
+				}
+			}
+			if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}); err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "pool %s is to have %s\n", args[0], render.Counted(int(n), "machine"))
+			if !wait {
+				return nil
+			}
+			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0], settled: true})
+		})(cmd, args)
+	}
+	cmd.ValidArgsFunction = object.CompleteNames(o, "pools")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the pool is ready")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	bound.register(cmd)
+	text.Register(cmd)
+	return cmd
+}
+
+// confirmShrinking asks if the new size is below the pool's.
+func confirmShrinking(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, name string, size uint32) error {
+	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
+	pool, err := c.Pools.GetPool(ctx, get)
+	from := pool.GetSpec().GetSize()
+	if err != nil || size >= from {
+		return err
+	}
+	if _, err := preview.ShowLosses(ctx, c, s, text, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}}); err != nil {
+		return err
+	}
+	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, render.Counted(int(from-size), "machine"))
+	if err := session.Confirm(ctx, s, false, question); err != nil {
+		return err
+	}
+	pool, err = c.Pools.GetPool(ctx, get)
+	if now := pool.GetSpec().GetSize(); now > from {
+		return errs.New(errs.Conflict, "cannot scale pool %s: it has grown to %d meanwhile", name, now).WithHint("run the command again to see what would be lost now")
+	}
+	return err
+}

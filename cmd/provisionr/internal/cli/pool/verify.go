@@ -1,0 +1,218 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+)
+
+type verifyFlags struct {
+	output  render.Output
+	cached  bool
+	timeout time.Duration
+}
+
+// NewVerify returns the command `verify`.
+func NewVerify(o *session.Options) *cobra.Command {
+	var f verifyFlags
+	cmd := &cobra.Command{
+		Use:   "verify [POOL...]",
+		Short: "Check every assumption on every machine",
+		Long: `Rerun all proofs on the machines of the given pools (default: all pools) and show the results as a
+table.
+
+  ok     proven
+  n/a    cannot be checked on this machine, and spec.verify.unprovable allows that
+  -      missing: never reported, or the machine's agent cannot repeat it
+  FAIL   failed
+
+Reasons, ages and remedies follow the table. The exit code is 1 if a proof fails or is missing, if a
+machine is not ready, or if the pool is degraded or lacks machines. Machines that are being removed
+do not count.`,
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		return runVerify(ctx, c, o.Streams, f, args)
+	})
+	f.output.Register(cmd, "table", "json", "junit")
+	cmd.Flags().BoolVar(&f.cached, "cached", false, "show the last reported results instead of rerunning the proofs")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the machines")
+	return cmd
+}
+
+// matrix prints a pool's proofs.
+type matrix struct{ findings.Sheet }
+
+func runVerify(ctx context.Context, c *session.Client, s render.Streams, f verifyFlags, pools []string) error {
+	if len(pools) == 0 {
+		list, err := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+		if err != nil {
+			return err
+		}
+		for _, p := range list.Pools {
+			if p.GetMetadata().GetDeleted() == nil {
+				pools = append(pools, p.GetMetadata().GetName())
+			}
+		}
+	}
+	if len(pools) == 0 {
+		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("create one with `provisionr apply -f examples/web.yaml`")
+	}
+	var matrices []matrix
+	for _, name := range pools {
+		proofs, err := proofsOf(ctx, c, f, name)
+		if err != nil {
+			return err
+		}
+		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+		if err != nil {
+			return err
+		}
+		matrices = append(matrices, matrix{findings.NewSheet(pool, proofs)})
+	}
+	if err := writeMatrices(s, f.output.Format, matrices); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(matrices, func(m matrix) bool { return !m.Holds() }) {
+		return session.ExitError
+	}
+	return nil
+}
+
+func proofsOf(ctx context.Context, c *session.Client, f verifyFlags, pool string) (*provisionrv1.ListProofsResponse, error) {
+	if f.cached {
+		return c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: pool})
+	}
+	return c.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: pool, Timeout: durationpb.New(f.timeout)})
+}
+
+func writeMatrices(s render.Streams, format string, matrices []matrix) error {
+	switch format {
+	case "json":
+		for _, m := range matrices {
+			// The proofs alone would not explain the exit code.
+			if objection := m.PoolObjection(); objection != "" {
+				fmt.Fprintln(s.Err, render.Clean(objection))
+			}
+		}
+		return writeProofsJSON(s.Out, matrices)
+	case "junit":
+		return writeJUnit(s.Out, matrices)
+	}
+	for i, m := range matrices {
+		if i > 0 {
+			fmt.Fprintln(s.Out)
+		}
+		if err := m.write(s.Out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func proofCell(r findings.Result) render.Cell {
+	switch r {
+	case findings.Proven:
+		return render.Cell{Text: "ok", Style: render.Green}
+	case findings.Failed:
+		return render.Cell{Text: "FAIL", Style: render.Red}
+	case findings.Unprovable:
+		return render.Cell{Text: "n/a", Style: render.Yellow}
+	}
+	return render.Cell{Text: "-", Style: render.Red}
+}
+
+const (
+	// widestMatrix is the largest number of machines shown as columns. Larger pools get one row per machine.
+	widestMatrix = 10
+	// matrixWidth is the line width if the output is not a terminal.
+	matrixWidth = 120
+)
+
+func (m matrix) write(w io.Writer) error {
+	width := matrixWidth
+	if columns, _, ok := render.TerminalSize(w); ok {
+		width = columns
+	}
+	for i, t := range m.tables(width) {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		if err := t.Write(w, render.Colours(w)); err != nil {
+			return err
+		}
+	}
+	m.writeObjections(w)
+	m.writeResults(w)
+	m.writeWarnings(w)
+	m.writeTotals(w)
+	return nil
+}
+
+// tables splits the matrix by columns into tables that fit the width. Each has all rows and at least one column.
+func (m matrix) tables(width int) []*render.Table {
+	var machines []string
+	for _, machine := range m.Machines {
+		machines = append(machines, findings.Name(machine))
+	}
+	rows, columns := m.Assumptions, machines
+	at := func(row, column int) render.Cell { return proofCell(m.Result(m.Machines[column], m.Assumptions[row])) }
+	if len(machines) > widestMatrix {
+		rows, columns = machines, m.Assumptions
+		at = func(row, column int) render.Cell { return proofCell(m.Result(m.Machines[row], m.Assumptions[column])) }
+	}
+	title := strings.ToUpper(m.Pool.GetMetadata().GetName())
+	first := utf8.RuneCountInString(title)
+	for _, r := range rows {
+		first = max(first, utf8.RuneCountInString(r))
+	}
+	var out []*render.Table
+	for from := 0; from < len(columns) || len(out) == 0; {
+		to, used := from, first
+		for to < len(columns) && (to == from || used+columnWidth(columns[to]) <= width) {
+			used += columnWidth(columns[to])
+			to++
+		}
+		t := &render.Table{Header: append([]string{title}, columns[from:to]...)}
+		for r, name := range rows {
+			row := []any{name}
+			for c := from; c < to; c++ {
+				row = append(row, at(r, c))
+			}
+			t.Add(row...)
+		}
+		out, from = append(out, t), to
+	}
+	return out
+}
+
+// columnWidth includes the gap before the column. FAIL is the longest outcome.
+func columnWidth(header string) int { return 3 + max(utf8.RuneCountInString(header), len("FAIL")) }
+
+func writeProofsJSON(w io.Writer, matrices []matrix) error {
+	response := &provisionrv1.ListProofsResponse{}
+	for _, m := range matrices {
+		response.Machines = append(response.Machines, m.Machines...)
+		for _, machine := range m.Machines {
+			for _, a := range m.Assumptions {
+				response.Proofs = append(response.Proofs, m.Proofs(machine, a)...)
+			}
+		}
+	}
+	return render.WriteJSON(w, response)
+}

@@ -1,0 +1,157 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/query"
+)
+
+type conditionFlags struct {
+	selection object.GetFlags
+	wait      waitFlags
+	condition string
+}
+
+// NewWait returns the command `wait`.
+func NewWait(o *session.Options) *cobra.Command {
+	var f conditionFlags
+	cmd := &cobra.Command{
+		Use:   "wait KIND [NAME...] --for CONDITION",
+		Short: "Wait until objects are ready, deleted or have certain values",
+		Long: `Wait until the named objects, or all selected objects of a kind, meet a condition:
+
+  ready         a machine is ready and undisturbed, or a pool is ready and its latest change is proven
+  deleted       the objects that existed at the start are gone
+  FIELD=VALUE   a field selector, with fields as "provisionr get -o yaml" shows them
+
+Except for deleted, the command also waits for the objects to exist. The exit code is 1 after the
+timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
+		Example: `  provisionr wait pool/web --for ready --timeout 10m
+  provisionr wait machines -l env=prod --for status.agent.version=v1.4.0
+  provisionr wait run/backup-7 --for 'state in (succeeded,failed)'`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: object.CompleteObjects(o),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, names, err := object.ParseArgs(args)
+			if err != nil {
+				return err
+			}
+			if !slices.Contains(object.WatchedKinds, r.Name) {
+				return errs.New(errs.Invalid, "cannot wait for %s", r.Name).WithHint("use one of: %s", strings.Join(object.WatchedKinds, ", "))
+			}
+			return runWait(ctx, c, o.Streams, f, r, names)
+		}),
+	}
+	f.selection.RegisterSelectors(cmd)
+	f.wait.register(cmd)
+	cmd.Flags().StringVar(&f.condition, "for", "ready", "ready, deleted or FIELD=VALUE")
+	return cmd
+}
+
+func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditionFlags, r object.Resource, names []string) error {
+	v, fields := r.View(), f.condition
+	deleted, rollout := fields == "deleted" || fields == "delete", fields == "ready" && r.Name == "pools"
+	readyMachines := fields == "ready" && r.Name == "machines"
+	if deleted || rollout {
+		fields = ""
+	} else if readyMachines {
+		// A machine keeps its phase for a while when it is interrupted, distrusted or deleted.
+		fields = "status.phase=ready,!status.failure,!status.turn,!status.reboot,!status.quarantined,!metadata.deleted"
+	}
+	condition, err := query.NewSelector(r.Message.ProtoReflect().Descriptor(), "", fields)
+	if err != nil {
+		return err
+	}
+	bounded, cancel := f.wait.bound(ctx)
+	defer cancel()
+	var subjects object.Set
+	pending := []string{"an answer from a server"}
+	met := func(now object.Set) (bool, error) {
+		if subjects == nil || !deleted {
+			subjects = maps.Clone(now)
+		}
+		if pending = nil; !deleted {
+			pending = absent(v, now, names)
+		}
+		for id, m := range subjects {
+			if deleted && now[id] != nil || !condition.Matches(m) {
+				pending = append(pending, v.Name(m))
+			}
+		}
+		return len(pending) == 0, nil
+	}
+	for {
+		if err = object.Watch(bounded, c, r, f.selection, names, met); err != nil || !readyMachines {
+			break
+		}
+		// A connection is not part of a machine's record, so the watch cannot tell.
+		if pending, err = doubtedAmong(bounded, c, subjects); err != nil || len(pending) == 0 {
+			break
+		}
+		session.Pause(bounded, time.Second)
+		if err = bounded.Err(); err != nil {
+			break
+		}
+	}
+	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
+		slices.SortFunc(pending, render.CompareSlots)
+		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, render.Short(strings.Join(pending, ", "), 200)).
+			WithHint("`provisionr get %s` shows the current state", r.Name)
+	}
+	if err != nil {
+		return err
+	}
+	if rollout {
+		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)), true)...)
+	}
+	fmt.Fprintf(s.Out, "%s: %s\n", render.Counted(len(subjects), v.Kind), f.condition)
+	return nil
+}
+
+// doubtedAmong names those of the machines that are [inDoubt].
+func doubtedAmong(ctx context.Context, c *session.Client, machines object.Set) ([]string, error) {
+	slots := map[string][]string{}
+	for _, object := range machines {
+		m := object.(*provisionrv1.Machine)
+		slots[m.GetSpec().GetPool()] = append(slots[m.GetSpec().GetPool()], findings.Name(m))
+	}
+	var all []string
+	for pool, wanted := range slots {
+		doubted, err := inDoubt(ctx, c, pool)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(doubted, func(name string) bool { return !slices.Contains(wanted, name) })...)
+	}
+	return all, nil
+}
+
+// absent describes the objects that must still appear: those that are named, or else at least one.
+func absent(v render.View, objects object.Set, names []string) []string {
+	if len(objects)+len(names) == 0 {
+		return []string{"a matching " + v.Kind}
+	}
+	var missing []string
+	all := slices.Collect(maps.Values(objects))
+	for _, name := range names {
+		if !slices.ContainsFunc(all, func(m proto.Message) bool { return v.HasName(m, name) }) {
+			missing = append(missing, name+" (not found)")
+		}
+	}
+	return missing
+}

@@ -1,0 +1,98 @@
+package pool
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/findings"
+)
+
+// waves reports when machines start and finish their turns, and what rollouts are waiting for.
+type waves struct {
+	// These three hold by ID each machine's last state, the start of its open turn, and what it was last awaited for.
+	states  map[string]string
+	turns   map[string]time.Time
+	awaited map[string]awaited
+	// waits holds what each pool is waiting for.
+	waits map[string]string
+}
+
+// awaited identifies what a machine is awaited for, whichever words its retries find.
+type awaited struct {
+	kind       provisionrv1.FailureKind
+	subject    string
+	generation uint64
+}
+
+// newLines returns one line for each change since the previous call.
+func (w *waves) newLines(now scene) []string {
+	if w.states == nil {
+		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
+		w.awaited = map[string]awaited{}
+	}
+	var out []string
+	for _, r := range now.rollouts {
+		for _, m := range r.GetMachines() {
+			before := w.states[m.GetId()]
+			w.states[m.GetId()] = m.GetState()
+			began, turn := w.turns[m.GetId()]
+			switch m.GetState() {
+			case before:
+			case "turn":
+				w.turns[m.GetId()] = m.GetSince().AsTime()
+				out = append(out, fmt.Sprintf("%s begins its turn: %s", m.GetMachine(), m.GetReason()))
+			case "proven":
+				delete(w.turns, m.GetId())
+				if turn {
+					out = append(out, fmt.Sprintf("%s has generation %d, proven after %s", m.GetMachine(), r.GetGeneration(), max(time.Since(began), 0).Round(time.Second)))
+				} else if before != "" && before != "changing" {
+					out = append(out, fmt.Sprintf("%s has generation %d", m.GetMachine(), r.GetGeneration()))
+				}
+			}
+			what := awaited{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
+			if isAwaited(m) && what != w.awaited[m.GetId()] {
+				w.awaited[m.GetId()] = what
+				out = append(out, awaitedText(m))
+			}
+		}
+		waits := waitsFor(r)
+		about := waits
+		if i := slices.IndexFunc(r.GetMachines(), func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" }); i >= 0 && waits != "" {
+			about = r.GetMachines()[i].GetMachine() // Compare by machine, because its error may differ on each retry.
+		}
+		if waits != "" && about != w.waits[r.GetPool()] {
+			out = append(out, waits)
+		}
+		w.waits[r.GetPool()] = about
+	}
+	return out
+}
+
+// hasTime reports whether a machine is at work on a change, and the servers wait for it until a deadline.
+func hasTime(m *provisionrv1.RolloutMachine) bool {
+	return (m.GetState() == "turn" || m.GetState() == "changing") && m.GetDeadline() != nil
+}
+
+// isAwaited reports whether a machine still has time for something that does not work yet, such as a service that is starting.
+func isAwaited(m *provisionrv1.RolloutMachine) bool { return hasTime(m) && m.GetFailure() != nil }
+
+func awaitedText(m *provisionrv1.RolloutMachine) string {
+	deadline := m.GetDeadline().AsTime().Local().Format(time.TimeOnly)
+	return fmt.Sprintf("waiting until %s for %s", deadline, findings.Headline(m.GetMachine(), m.GetFailure()))
+}
+
+// waitsFor describes what blocks a rollout and the command that unblocks it, or returns "".
+func waitsFor(r *provisionrv1.RolloutStatus) string {
+	if r.GetState() != "waiting" && r.GetState() != "paused" {
+		return ""
+	}
+	line := fmt.Sprintf("pool %s is %s: %s", r.GetPool(), r.GetState(), render.Short(r.GetReason(), 200))
+	if len(r.GetRemedies()) > 0 {
+		line += fmt.Sprintf(" (`%s` %s)", r.GetRemedies()[0].GetCommand(), r.GetRemedies()[0].GetEffect())
+	}
+	return line
+}

@@ -1,0 +1,79 @@
+package render
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// WriteFailure prints a failure: its cause first and alone, and the rest indented below it.
+func WriteFailure(w io.Writer, slot string, f *provisionrv1.Failure) {
+	on := Colours(w)
+	fmt.Fprintln(w, Red.Paint(Clean(findings.Headline(slot, f)), on))
+	if f.GetSince() != nil {
+		WriteDetail(w, "since", Age(f.GetSince())+" ago")
+	}
+	for _, line := range f.GetEvidence() {
+		fmt.Fprintf(w, "     %s %s\n", Dim.Paint("|", on), Clean(line))
+	}
+	WriteDetail(w, "next", f.GetNext())
+	WriteDetail(w, "run", f.GetCommand())
+}
+
+// WriteDetail prints a value below a failure, unless it is empty.
+func WriteDetail(w io.Writer, name, value string) {
+	if value != "" {
+		fmt.Fprintf(w, "     %-9s %s\n", name+":", Clean(value))
+	}
+}
+
+// WriteFailures prints failures, each followed by an empty line.
+func WriteFailures(w io.Writer, failures ...*provisionrv1.SlotFailure) {
+	for _, f := range failures {
+		if f != nil {
+			WriteFailure(w, f.GetSlot(), f.GetFailure())
+			fmt.Fprintln(w)
+		}
+	}
+}
+
+// failuresError is an error that machines' failures have caused. They are printed before it.
+type failuresError struct {
+	error
+	failures []*provisionrv1.SlotFailure
+}
+
+func (e failuresError) Unwrap() error { return e.error }
+
+// PrintError prints an error and its hint.
+func PrintError(w io.Writer, err error) {
+	var problems spec.Problems
+	if errors.As(err, &problems) {
+		fmt.Fprintln(w, problems.Error())
+		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", Counted(len(problems), "problem"))
+		return
+	}
+	var caused failuresError
+	if errors.As(err, &caused) {
+		WriteFailures(w, caused.failures...)
+	}
+	if strings.HasPrefix(err.Error(), "unknown command") {
+		err = errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see provisionr --help")
+	}
+	fmt.Fprintf(w, "provisionr: %s\n", strings.TrimSpace(err.Error()))
+	if hint := errs.HintOf(err); hint != "" {
+		fmt.Fprintf(w, "hint: %s\n", hint)
+	}
+}
+
+// WithFailures returns err with the failures that caused it, for [PrintError].
+func WithFailures(err error, failures []*provisionrv1.SlotFailure) error {
+	return failuresError{err, failures}
+}

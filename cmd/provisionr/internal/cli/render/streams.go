@@ -1,0 +1,76 @@
+package render
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/term"
+)
+
+// Streams are the input and output of a command.
+type Streams struct {
+	In       io.Reader
+	Out, Err io.Writer
+}
+
+// System returns the streams of the process.
+func System() Streams { return Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr} }
+
+// TerminalFD returns the file descriptor of a terminal.
+func TerminalFD(stream any) (int, bool) {
+	f, ok := stream.(*os.File)
+	if !ok || !term.IsTerminal(int(f.Fd())) {
+		return 0, false
+	}
+	return int(f.Fd()), true
+}
+
+// IsTerminal reports whether a stream is a terminal.
+func IsTerminal(stream any) bool {
+	_, ok := TerminalFD(stream)
+	return ok
+}
+
+// TerminalSize returns the columns and rows of a terminal.
+func TerminalSize(stream any) (width, height int, ok bool) {
+	fd, ok := TerminalFD(stream)
+	if !ok {
+		return 0, 0, false
+	}
+	width, height, err := term.GetSize(fd)
+	return width, height, err == nil && width > 0 && height > 0
+}
+
+// A Style colours a cell.
+type Style string
+
+const (
+	Plain  Style = ""
+	Green  Style = "\x1b[32m"
+	Yellow Style = "\x1b[33m"
+	Red    Style = "\x1b[31m"
+	Dim    Style = "\x1b[2m"
+	Bold   Style = "\x1b[1m"
+)
+
+// Colours reports whether a stream should get colours (https://no-color.org).
+func Colours(stream any) bool {
+	return IsTerminal(stream) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
+}
+
+// Paint colours a text, if on.
+func (s Style) Paint(text string, on bool) string {
+	if !on || s == Plain || text == "" {
+		return text
+	}
+	return string(s) + text + "\x1b[0m"
+}
+
+// EraseLines returns the escape sequence that erases the last n lines of a terminal.
+func EraseLines(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\x1b[%dA\r\x1b[J", n)
+}

@@ -1,0 +1,158 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+// Cell is a text in a colour.
+type Cell struct {
+	Text  string
+	Style Style
+}
+
+// Table is a grid with a header.
+type Table struct {
+	Header []string
+	Rows   [][]Cell
+}
+
+// Add appends a row.
+func (t *Table) Add(cells ...any) {
+	row := make([]Cell, 0, len(cells))
+	for _, c := range cells {
+		switch c := c.(type) {
+		case Cell:
+			row = append(row, c)
+		case string:
+			row = append(row, Cell{Text: c})
+		}
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+// Lines lays the table out. It replaces control characters, because values can come from untrusted machines.
+func (t *Table) Lines(colour bool) []string {
+	widths := make([]int, len(t.Header))
+	if len(t.Header) == 0 && len(t.Rows) > 0 {
+		widths = make([]int, len(t.Rows[0]))
+	}
+	for i, h := range t.Header {
+		widths[i] = utf8.RuneCountInString(h)
+	}
+	for _, row := range t.Rows {
+		for i := range row {
+			row[i].Text = Clean(row[i].Text)
+			widths[i] = max(widths[i], utf8.RuneCountInString(row[i].Text))
+		}
+	}
+	header := make([]Cell, len(t.Header))
+	for i, h := range t.Header {
+		header[i] = Cell{h, Bold}
+	}
+	var out []string
+	rows := t.Rows
+	if len(header) > 0 {
+		rows = append([][]Cell{header}, rows...)
+	}
+	for _, row := range rows {
+		var b strings.Builder
+		for i, c := range row {
+			b.WriteString(c.Style.Paint(c.Text, colour))
+			if i < len(row)-1 {
+				b.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.Text)+3))
+			}
+		}
+		out = append(out, strings.TrimRight(b.String(), " "))
+	}
+	return out
+}
+
+// Write prints the table with aligned columns.
+func (t *Table) Write(w io.Writer, colour bool) error {
+	_, err := io.WriteString(w, strings.Join(t.Lines(colour), "\n")+"\n")
+	return err
+}
+
+// Clean replaces line breaks and tabs with spaces, and removes other control characters.
+func Clean(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r == '\n' || r == '\t' || r == '\r' {
+			return ' '
+		}
+		if r < 0x20 || r == 0x7f || (r >= 0x80 && r < 0xa0) {
+			return -1
+		}
+		return r
+	}, s)
+}
+
+// Short cuts a text to n characters.
+func Short(s string, n int) string {
+	if utf8.RuneCountInString(s) <= n {
+		return s
+	}
+	return string([]rune(s)[:max(n-1, 0)]) + "…"
+}
+
+// Age formats the time since t, such as 5s, 3m, 2h or 4d.
+func Age(t *timestamppb.Timestamp) string {
+	if t == nil {
+		return "-"
+	}
+	switch d := max(time.Since(t.AsTime()), 0); {
+	case d < 2*time.Minute:
+		return d.Truncate(time.Second).String()
+	case d < 2*time.Hour:
+		return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
+	case d < 48*time.Hour:
+		return strings.TrimSuffix(d.Truncate(time.Hour).String(), "0m0s")
+	default:
+		return Decimal(uint64(d/(24*time.Hour))) + "d"
+	}
+}
+
+// OrDash returns "-" for an empty text.
+func OrDash(s string) string { return cmp.Or(s, "-") }
+
+// Counted writes "1 problem" or "2 problems".
+func Counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// StripControls strips control characters, so that console output cannot manipulate the user's terminal.
+func StripControls(s string) string {
+	lines := strings.SplitAfter(s, "\n")
+	for i, line := range lines {
+		text, end := strings.CutSuffix(line, "\n")
+		lines[i] = Clean(strings.TrimRight(text, "\r"))
+		if end {
+			lines[i] += "\n"
+		}
+	}
+	return strings.Join(lines, "")
+}
+
+// Details writes names and values in two columns.
+type Details struct{ Out io.Writer }
+
+// Field prints a name and its value.
+func (d Details) Field(name, value string) {
+	if value != "" {
+		fmt.Fprintf(d.Out, "%-18s %s\n", name+":", Clean(value))
+	}
+}
+
+// Title begins a section.
+func (d Details) Title(text string) {
+	fmt.Fprintf(d.Out, "\n%s\n", Bold.Paint(text, Colours(d.Out)))
+}

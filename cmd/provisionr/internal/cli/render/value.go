@@ -1,0 +1,159 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/spec"
+)
+
+// EnumText writes an enum value as manifests do; unspecified is "-".
+func EnumText(e interface {
+	Descriptor() protoreflect.EnumDescriptor
+	Number() protoreflect.EnumNumber
+}) string {
+	v := e.Descriptor().Values().ByNumber(e.Number())
+	if v == nil || v.Number() == 0 {
+		return "-"
+	}
+	return spec.EnumName(v)
+}
+
+// PhaseCell colours a machine's phase.
+func PhaseCell(p provisionrv1.Phase) Cell {
+	switch p {
+	case provisionrv1.Phase_PHASE_READY:
+		return Cell{EnumText(p), Green}
+	case provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_FAILED:
+		return Cell{EnumText(p), Red}
+	case provisionrv1.Phase_PHASE_GONE:
+		return Cell{EnumText(p), Dim}
+	}
+	return Cell{EnumText(p), Yellow}
+}
+
+// PoolCell colours a pool's state.
+func PoolCell(state string) Cell {
+	switch state {
+	case "ready":
+		return Cell{state, Green}
+	case "degraded":
+		return Cell{state, Red}
+	}
+	return Cell{OrDash(state), Yellow}
+}
+
+// MachineMessage is the one line that says how a machine is doing.
+func MachineMessage(m *provisionrv1.Machine) string {
+	s := m.GetStatus()
+	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
+	if healthy && turnMessage(s) != "" {
+		return turnMessage(s)
+	}
+	return OwnMessage(m)
+}
+
+// OwnMessage describes a machine's own activity, apart from any rollout.
+func OwnMessage(m *provisionrv1.Machine) string {
+	s := m.GetStatus()
+	switch {
+	case s.GetQuarantined() != "":
+		return "quarantined: " + s.GetQuarantined()
+	case s.GetFailure() != nil && s.GetStillServes():
+		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
+	case s.GetFailure() != nil:
+		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
+	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
+		if activity := s.GetAgent().GetMessage(); activity != "" && !s.GetAgent().GetConverged() {
+			return activity
+		}
+		if warnings := s.GetWarnings(); len(warnings) > 0 {
+			return "warning: " + findings.Headline("", warnings[0])
+		}
+		return ""
+	case s.GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && s.GetAgent().GetMessage() != "":
+		return s.GetAgent().GetMessage()
+	case s.GetPhase() == provisionrv1.Phase_PHASE_BOOTING && s.GetBootStage() != "":
+		return s.GetBootStage()
+	}
+	return s.GetReason()
+}
+
+// turnMessage describes a ready machine's current or pending interruption, or returns "".
+func turnMessage(s *provisionrv1.MachineStatus) string {
+	switch {
+	case s.GetTurn() != nil:
+		return "in its turn: " + s.GetTurn().GetReason()
+	case s.GetReboot() != nil:
+		return "boots again: " + s.GetReboot().GetReason()
+	case s.GetReplace() != "":
+		return "to be replaced: " + s.GetReplace()
+	case len(s.GetAgent().GetInterrupts()) > 0:
+		return "waits for its turn: " + strings.Join(s.GetAgent().GetInterrupts(), ", ")
+	}
+	return ""
+}
+
+// RolesText writes a cluster-wide role and grants as "viewer,web=operator".
+func RolesText(role provisionrv1.Role, grants []*provisionrv1.Grant) string {
+	var parts []string
+	if role != provisionrv1.Role_ROLE_UNSPECIFIED {
+		parts = append(parts, EnumText(role))
+	}
+	for _, g := range grants {
+		parts = append(parts, g.GetPool()+"="+EnumText(g.GetRole()))
+	}
+	return OrDash(strings.Join(parts, ","))
+}
+
+// TokenRolesText says what a token may do.
+func TokenRolesText(t *provisionrv1.Token) string {
+	role, grants := t.GetRole(), []*provisionrv1.Grant(nil)
+	for _, pool := range t.GetPools() {
+		role, grants = provisionrv1.Role_ROLE_UNSPECIFIED, append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
+	}
+	return RolesText(role, grants)
+}
+
+// UserText adds the person who acts as a user, if there is one.
+func UserText(user, person string) string {
+	if person == "" {
+		return OrDash(user)
+	}
+	return user + "/" + person
+}
+
+// EventText is an event's message and, if it was repeated, its count.
+func EventText(e *provisionrv1.Event) string {
+	if e.GetCount() > 1 {
+		return fmt.Sprintf("%s (x%d, last %s ago)", e.GetMessage(), e.GetCount(), Age(e.GetLastTime()))
+	}
+	return e.GetMessage()
+}
+
+// EventSubject is the machine, else the pool, that an event is about.
+func EventSubject(e *provisionrv1.Event) string {
+	return cmp.Or(e.GetSlot(), e.GetMachine(), e.GetPool())
+}
+
+// StateCell colours the state of a workflow run or step.
+func StateCell(state string) Cell {
+	switch state {
+	case runstate.Succeeded:
+		return Cell{state, Green}
+	case runstate.Failed, runstate.Unknown, runstate.Rejected:
+		return Cell{state, Red}
+	case "":
+		return Cell{"-", Plain}
+	case runstate.Pending, runstate.Skipped, runstate.Cancelled, runstate.Expired:
+		return Cell{state, Plain}
+	}
+	return Cell{state, Yellow}
+}

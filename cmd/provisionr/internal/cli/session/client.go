@@ -1,0 +1,140 @@
+package session
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	apiclient "github.com/provisionr/provisionr/client"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// Options holds the streams and global flags.
+type Options struct {
+	Streams render.Streams
+	Context string
+	Servers []string
+}
+
+// Client is a connection to the API.
+type Client struct {
+	*apiclient.Client
+	Context *contexts.Context
+	// certificate is the user's, or nil.
+	certificate *tls.Certificate
+}
+
+// Run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
+func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := o.Dial()
+		if err != nil {
+			return err
+		}
+		if err = f(cmd.Context(), c, args); err == nil && len(o.Servers) == 0 {
+			c.refreshServers(cmd.Context())
+		}
+		c.warnOfExpiry(o.Streams.Err)
+		return errors.Join(c.Explain(err), c.Close())
+	}
+}
+
+// current returns the context that the flags and the file choose.
+func (o *Options) current() (*contexts.Context, error) {
+	c, err := contexts.Choose(o.Context)
+	if err != nil {
+		return nil, err
+	}
+	if len(o.Servers) > 0 {
+		c.Servers = o.Servers
+	}
+	return c, nil
+}
+
+// Dial connects with the context that the flags choose.
+func (o *Options) Dial() (*Client, error) {
+	c, err := o.current()
+	if err != nil {
+		return nil, err
+	}
+	if len(o.Servers) > 0 {
+		return Dial(c, contexts.Learned{CA: c.Learned().CA})
+	}
+	return Dial(c, c.Learned())
+}
+
+// Dial connects to the first reachable server, trying the context's servers before those discovered earlier.
+func Dial(c *contexts.Context, learned contexts.Learned) (*Client, error) {
+	connection, err := c.Connection(learned)
+	if err != nil {
+		return nil, err
+	}
+	api, err := apiclient.New(apiclient.Config(connection))
+	if err != nil {
+		return nil, err
+	}
+	return &Client{Client: api, Context: c, certificate: connection.Certificate}, nil
+}
+
+// Explain rewrites an RPC error for display and adds a hint.
+func (c *Client) Explain(err error) error {
+	var code Exit
+	if err == nil || errors.As(err, &code) {
+		return err
+	}
+	err = errs.FromRPC(err)
+	hint := errs.HintOf(err)
+	// The number of gRPC retries does not help the user.
+	if _, last, tried := strings.Cut(err.Error(), " attempts: rpc error: code = Unavailable desc = "); tried {
+		err = errs.New(errs.Unavailable, "%s", last).WithHint("%s", hint)
+	}
+	_, reason, unreachable := strings.Cut(err.Error(), "connection error: desc = ")
+	// An error that starts with "cannot" comes from a server that failed to reach another one.
+	unreachable = unreachable && !strings.HasPrefix(err.Error(), "cannot ")
+	switch {
+	case errs.Is(err, errs.Canceled), errors.Is(err, context.Canceled):
+		return ExitInterrupted
+	case unreachable:
+		if text, err := strconv.Unquote(reason); err == nil {
+			reason = text
+		}
+		if hint == "" {
+			hint = "is the server running? `provisionr context list` shows the configured addresses"
+		}
+		return errs.New(errs.Unavailable, "cannot reach a server of context %s at %s: %s", c.Context.Name,
+			strings.Join(c.Context.Servers, ", "), strings.TrimPrefix(reason, "transport: ")).WithHint("%s", hint)
+	case hint != "":
+		return err
+	case errs.Is(err, errs.Unauthenticated):
+		return errs.New(errs.Unauthenticated, "%w", err).WithHint("context %s has no valid certificate or token", c.Context.Name)
+	}
+	return err
+}
+
+// Group is a command that only has commands below it.
+func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	c.AddCommand(commands...)
+	return c
+}
+
+// RequestID returns a new idempotency key.
+func RequestID() string { return "cli-" + strings.ToLower(rand.Text()) }
+
+// LoadContexts returns the path and content of the context file.
+func LoadContexts() (string, *contexts.File, error) {
+	path, err := contexts.DefaultPath()
+	if err != nil {
+		return "", nil, err
+	}
+	file, err := contexts.Load(path)
+	return path, file, err
+}

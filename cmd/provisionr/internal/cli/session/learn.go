@@ -1,0 +1,55 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/contexts"
+)
+
+const (
+	// learnEvery is how often the CLI refreshes its list of servers.
+	learnEvery = 10 * time.Minute
+	// learnTimeout limits the delay that a refresh adds to a command.
+	learnTimeout = time.Second
+)
+
+// refreshServers caches the cluster's servers and CA certificates, as a fallback for those in the context. Failures are ignored: the
+// command has already done its work, and the next one tries again.
+func (c *Client) refreshServers(ctx context.Context) {
+	if time.Since(c.Context.Learned().At) < learnEvery {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
+	defer cancel()
+	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE})
+	if err != nil {
+		return
+	}
+	_ = c.Context.Learn(contexts.Learned{Servers: r.GetServers(), CA: Roots(r), At: time.Now()})
+}
+
+// certificateSoon is how long before expiry users are warned about their certificate.
+const certificateSoon = 14 * 24 * time.Hour
+
+// warnOfExpiry prints a warning if the client certificate expires soon, while it can still be used to request a new one.
+func (c *Client) warnOfExpiry(w io.Writer) {
+	if c.certificate == nil || time.Until(c.certificate.Leaf.NotAfter) > certificateSoon {
+		return
+	}
+	fmt.Fprintf(w, "your certificate expires on %s: ask an admin to run `provisionr user issue-cert` before then\n", c.certificate.Leaf.NotAfter.Local().Format(time.DateOnly))
+}
+
+// Roots returns the cluster's TLS CA certificates in PEM, or "" if the server reports none.
+func Roots(r *provisionrv1.GetClusterResponse) string {
+	var all strings.Builder
+	for _, a := range r.GetAuthorities() {
+		all.WriteString(a.GetCertificate())
+	}
+	return all.String()
+}
