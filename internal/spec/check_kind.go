@@ -10,59 +10,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// kindRules lists the features of a kind of provider. Others are rejected without calling the provider.
-type kindRules struct {
-	// images lists the supported image selectors.
-	images []string
-	// types, disks and spot are set if it supports machine types, data disks and disk options, and spot capacity.
-	types, disks, spot bool
-	// placement lists the supported fields of Placement.
-	placement []string
-	// network says how its networks get their addresses.
-	network networkRule
-	// sharedKernel says that its machines are containers of one host.
-	sharedKernel bool
-	// adopted says that it cannot create machines.
-	adopted bool
-}
-
-type networkRule int
-
-const (
-	// cloudNetwork exists at the provider, which defines the range and assigns the addresses.
-	cloudNetwork networkRule = iota
-	// eitherNetwork exists at the provider; Provisionr may assign the addresses.
-	eitherNetwork
-	// hostNetwork is created on the owner's host, and Provisionr assigns the addresses.
-	hostNetwork
-	// foreignNetwork is managed by the user.
-	foreignNetwork
-)
-
-func rulesOf(kind string) (kindRules, bool) {
-	all := []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "identity", "publicNetwork", "spread", "firewallGroups", "publicAddresses", "metadataHops"}
-	r, ok := map[string]kindRules{
-		"local":  {network: hostNetwork, sharedKernel: true},
-		"static": {network: foreignNetwork, adopted: true},
-		"qemu":   {images: []string{"url"}, disks: true, network: hostNetwork},
-		"aws": {images: []string{"id", "parameter", "name"}, types: true, disks: true, spot: true,
-			placement: []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "identity", "spread", "firewallGroups", "publicAddresses", "metadataHops"}},
-		"gce": {images: []string{"id", "family", "name"}, types: true, disks: true, spot: true,
-			placement: []string{"zones", "group", "publicAddress", "ipv6", "identity", "spread", "firewallGroups", "publicAddresses"}},
-		"openstack": {images: []string{"id", "name"}, types: true, disks: true,
-			placement: []string{"zones", "group", "publicAddress", "ipv6", "keyPair", "publicNetwork", "spread", "firewallGroups", "publicAddresses"}, network: eitherNetwork},
-		"sim": {images: []string{"id", "parameter", "family", "url", "name"}, types: true, disks: true, spot: true,
-			placement: all, network: eitherNetwork},
-	}[kind]
-	return r, ok
-}
-
-// Cloud reports whether a kind of provider has networks, images and machine types of its own.
-func Cloud(kind string) bool {
-	r, ok := rulesOf(kind)
-	return ok && (r.network == cloudNetwork || r.network == eitherNetwork)
-}
-
 // provider looks up a provider in the set, then among the existing ones. It returns nil if there is none.
 func (s *set) provider(name string) *provisionrv1.Provider {
 	if d := s.objects["Provider/"+name]; d != nil {
@@ -78,64 +25,62 @@ func (s *set) provider(name string) *provisionrv1.Provider {
 func (s *set) checkPoolSupport(d *document, spec *provisionrv1.PoolSpec) {
 	name := cmp.Or(spec.GetProvider(), LocalName)
 	p := s.provider(name)
-	kind := ProviderKind(p)
 	if p == nil && name == LocalName {
-		kind = LocalName
+		p = &provisionrv1.Provider{Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{}}}}
 	}
-	rules, ok := rulesOf(kind)
-	if !ok {
+	kind, rules := ProviderKind(p), Traits(p)
+	if rules == nil {
 		return
 	}
 	no := func(path, what string) {
 		d.complain(path, "remove it, or use another provider", "a provider of kind %s does not support %s", kind, what)
 	}
-	if rules.sharedKernel && spec.GetSkipInContainers() {
+	if rules.GetSharedKernel() && spec.GetSkipInContainers() {
 		spec = forContainers(spec)
 	}
 	h := spec.GetHardware()
-	if len(h.GetTypes()) > 0 && !rules.types {
+	if len(h.GetTypes()) > 0 && !rules.GetTypes() {
 		no("spec.hardware.types", "machine types")
 	}
-	if len(h.GetDisks()) > 0 && !rules.disks {
+	if len(h.GetDisks()) > 0 && !rules.GetDisks() {
 		no("spec.hardware.disks", "data disks")
 	}
-	if h.GetRootDisk() != nil && !rules.disks {
+	if h.GetRootDisk() != nil && !rules.GetDisks() {
 		no("spec.hardware.rootDisk", "root disk options")
 	}
-	if rules.adopted && spec.GetMachineTtl() != nil {
+	adopted := rules.GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED
+	if adopted && spec.GetMachineTtl() != nil {
 		no("spec.machineTtl", "automatic replacement")
 	}
-	if rules.adopted && len(spec.GetJobs().GetDone()) > 0 {
+	if adopted && len(spec.GetJobs().GetDone()) > 0 {
 		no("spec.jobs.done", "automatic replacement")
 	}
-	if rules.adopted && spec.GetScaling() != nil {
+	if adopted && spec.GetScaling() != nil {
 		no("spec.scaling", "automatic scaling")
 	}
-	if spec.GetSpot() != nil && !rules.spot {
+	if spec.GetSpot() != nil && !rules.GetSpot() {
 		no("spec.spot", "spot capacity")
 	}
-	if rules.sharedKernel {
+	if rules.GetSharedKernel() {
 		checkSharedKernel(d, spec, kind)
 	}
 	for _, given := range selectors(spec.GetImage()) {
 		switch {
-		case slices.Contains(rules.images, given.name):
-		case len(rules.images) == 0:
+		case slices.Contains(rules.GetImages(), given.name):
+		case len(rules.GetImages()) == 0:
 			no("spec.image", "custom images")
 		default:
-			d.complain("spec.image."+given.name, "set "+oneOf(rules.images), "a provider of kind %s cannot select an image by %s", kind, given.name)
+			d.complain("spec.image."+given.name, "set "+oneOf(rules.GetImages()), "a provider of kind %s cannot select an image by %s", kind, given.name)
 		}
 	}
-	if i := spec.GetImage(); kind == "aws" && i.GetName() != "" && i.GetOwner() == "" {
+	if i := spec.GetImage(); rules.GetPublicImages() && i.GetName() != "" && i.GetOwner() == "" {
 		d.complain("spec.image.owner", "self, amazon, or an account ID", "is missing: anybody may publish an image under any name")
 	}
 	checkPlacement(d, spec.GetPlacement(), kind, rules)
+	prefix := Region(p) + rules.GetZoneSeparator()
 	for i, z := range spec.GetPlacement().GetZones() {
-		if region := p.GetSpec().GetAws().GetRegion(); region != "" && p.GetSpec().GetAws().GetEc2().GetUrl() == "" && !strings.HasPrefix(z, region) {
-			d.complain(at("spec.placement.zones", i), "for example "+region+"a", "%s is not in the provider's region %s", show(z), region)
-		}
-		if region := p.GetSpec().GetGce().GetRegion(); region != "" && p.GetSpec().GetGce().GetCompute().GetUrl() == "" && !strings.HasPrefix(z, region+"-") {
-			d.complain(at("spec.placement.zones", i), "for example "+region+"-a", "%s is not in the provider's region %s", show(z), region)
+		if rules.GetRegions() != "" && Region(p) != "" && atVendor(p) && !strings.HasPrefix(z, prefix) {
+			d.complain(at("spec.placement.zones", i), "for example "+prefix+"a", "%s is not in the provider's region %s", show(z), Region(p))
 		}
 	}
 }
@@ -158,18 +103,11 @@ func checkSharedKernel(d *document, spec *provisionrv1.PoolSpec, kind string) {
 	shared(spec.GetOsPolicy().GetApparmor() != "", "spec.osPolicy.apparmor", "AppArmor")
 }
 
-func checkPlacement(d *document, p *provisionrv1.Placement, kind string, rules kindRules) {
-	for _, f := range []struct {
-		name  string
-		given bool
-	}{
-		{"zones", len(p.GetZones()) > 0}, {"group", p.GetGroup() != ""}, {"publicAddress", p.GetPublicAddress()}, {"ipv6", p.GetIpv6()},
-		{"keyPair", p.GetKeyPair() != ""}, {"identity", p.GetIdentity() != ""}, {"publicNetwork", p.GetPublicNetwork() != ""},
-		{"spread", p != nil && p.Spread != nil}, {"firewallGroups", len(p.GetFirewallGroups()) > 0}, {"publicAddresses", len(p.GetPublicAddresses()) > 0},
-		{"metadataHops", p.GetMetadataHops() > 0},
-	} {
-		if f.given && !slices.Contains(rules.placement, f.name) {
-			d.complain("spec.placement."+f.name, "remove it, or use another provider", "is not supported by a provider of kind %s", kind)
+func checkPlacement(d *document, p *provisionrv1.Placement, kind string, rules *provisionrv1.ProviderTraits) {
+	fields := p.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if f := fields.Get(i); p.ProtoReflect().Has(f) && !slices.Contains(rules.GetPlacement(), f.JSONName()) {
+			d.complain("spec.placement."+f.JSONName(), "remove it, or use another provider", "is not supported by a provider of kind %s", kind)
 		}
 	}
 }
@@ -177,28 +115,27 @@ func checkPlacement(d *document, p *provisionrv1.Placement, kind string, rules k
 // checkNetworkSupport rejects settings that the network's provider does not support.
 func (s *set) checkNetworkSupport(d *document, n *provisionrv1.NetworkSpec) {
 	p := s.provider(n.GetProvider())
-	kind := ProviderKind(p)
-	rules, ok := rulesOf(kind)
-	if !ok {
+	kind, rules := ProviderKind(p), Traits(p)
+	if rules == nil {
 		return
 	}
-	own := rules.network == hostNetwork || rules.network == foreignNetwork
+	own := !Cloud(p)
 	if n.GetCidr() == "" && own {
 		d.complain("spec.cidr", "for example cidr: 10.89.0.0/24", "is missing: only cloud providers can look it up")
 	}
-	switch rules.network {
-	case cloudNetwork:
+	switch rules.GetNetworks() {
+	case provisionrv1.ProviderTraits_NETWORKS_CLOUD:
 		if n.GetManaged() {
 			d.complain("spec.managed", "remove it", "a provider of kind %s assigns the addresses itself", kind)
 		}
-	case hostNetwork:
+	case provisionrv1.ProviderTraits_NETWORKS_HOST:
 		if !n.GetManaged() {
 			d.complain("spec.managed", "set managed: true", "a provider of kind %s needs Provisionr to assign addresses", kind)
 		}
 		if prefix, err := netip.ParsePrefix(n.GetCidr()); err == nil && prefix.Addr().Is6() {
 			d.complain("spec.cidr", "for example 10.89.0.0/24", "a provider of kind %s has IPv4 networks only", kind)
 		}
-	case foreignNetwork:
+	case provisionrv1.ProviderTraits_NETWORKS_ADOPTED:
 		if n.GetManaged() {
 			d.complain("spec.managed", "remove it", "adopted machines already have addresses")
 		}

@@ -10,120 +10,57 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ProviderKind returns the name of the provider's type field, such as aws, or "" if none is set.
-func ProviderKind(p *provisionrv1.Provider) string {
-	m := p.GetSpec().ProtoReflect()
-	if f := m.WhichOneof(m.Descriptor().Oneofs().ByName("type")); f != nil {
-		return f.JSONName()
-	}
-	return ""
-}
-
-// Owner returns the member that a provider is bound to, or "".
-func Owner(p *provisionrv1.Provider) string {
-	switch t := p.GetSpec().GetType().(type) {
-	case *provisionrv1.ProviderSpec_Local:
-		return t.Local.GetOwner()
-	case *provisionrv1.ProviderSpec_Qemu:
-		return t.Qemu.GetOwner()
-	case *provisionrv1.ProviderSpec_Sim:
-		return t.Sim.GetOwner()
-	}
-	return ""
-}
-
-// Region returns a cloud provider's region, or "".
-func Region(p *provisionrv1.Provider) string {
-	switch t := p.GetSpec().GetType().(type) {
-	case *provisionrv1.ProviderSpec_Aws:
-		return t.Aws.GetRegion()
-	case *provisionrv1.ProviderSpec_Gce:
-		return t.Gce.GetRegion()
-	case *provisionrv1.ProviderSpec_Openstack:
-		return t.Openstack.GetRegion()
-	}
-	return ""
-}
-
-var (
-	// The codes of regions: Amazon EC2 User Guide, "Regions and Zones", and Compute Engine, "Regions and zones".
-	awsRegion = regexp.MustCompile(`^[a-z]{2,5}(-[a-z]+){1,3}-[0-9]{1,2}$`)
-	awsZone   = regexp.MustCompile(`^([a-z]{2,5}(-[a-z]+){1,3}-[0-9]{1,2})[a-z]$`)
-	gceRegion = regexp.MustCompile(`^[a-z]+-[a-z]+[0-9]{1,2}$`)
-	gceZone   = regexp.MustCompile(`^([a-z]+-[a-z]+[0-9]{1,2})-[a-z]$`)
-	// IAM User Guide, "IAM identifiers": arn:PARTITION:iam::ACCOUNT:role/PATH/NAME.
-	awsRole = regexp.MustCompile(`^arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9_+=,.@/-]+$`)
-)
-
 func checkProvider(d *document, p *provisionrv1.Provider) {
-	switch t := p.GetSpec().GetType().(type) {
-	case *provisionrv1.ProviderSpec_Aws:
-		a := t.Aws
-		// A custom endpoint may use any region name.
-		if a.GetEc2().GetUrl() == "" {
-			checkRegion(d, "spec.aws.region", a.GetRegion(), awsRegion, awsZone, "eu-central-1")
+	if owner := Owner(p); owner != "" && toLabel(owner) != owner {
+		d.complain(fmt.Sprintf("spec.%s.owner", ProviderKind(p)), "`provisionr cluster members` lists them", "%s is not the name of a member", show(owner))
+	}
+	for f, value := range Settings(p) {
+		path, setting := "spec."+ProviderKind(p)+"."+f.JSONName(), SettingOf(f)
+		if setting.GetNeedsEndpoint() && !value.Equal(f.Default()) && atVendor(p) {
+			d.complain(path, setting.GetHint(), "%s", setting.GetFault())
 		}
-		if a.GetRoleArn() != "" && !awsRole.MatchString(a.GetRoleArn()) {
-			d.complain("spec.aws.roleArn", "for example arn:aws:iam::123456789012:role/provisionr", "%s is not the ARN of a role", show(a.GetRoleArn()))
-		}
-		checkLine(d, "spec.aws.profile", a.GetProfile())
-		checkEndpoint(d, "spec.aws.ec2", a.GetEc2())
-		checkEndpoint(d, "spec.aws.ssm", a.GetSsm())
-		checkEndpoint(d, "spec.aws.sts", a.GetSts())
-	case *provisionrv1.ProviderSpec_Gce:
-		if t.Gce.GetCompute().GetUrl() == "" {
-			checkRegion(d, "spec.gce.region", t.Gce.GetRegion(), gceRegion, gceZone, "europe-west3")
-		}
-		checkEndpoint(d, "spec.gce.compute", t.Gce.GetCompute())
-		if t.Gce.GetUnauthenticated() && t.Gce.GetCompute().GetUrl() == "" {
-			d.complain("spec.gce.unauthenticated", "remove it, or set compute.url to an endpoint that needs no credentials", "Google's API requires credentials")
-		}
-	case *provisionrv1.ProviderSpec_Openstack:
-		checkLine(d, "spec.openstack.cloud", t.Openstack.GetCloud())
-		checkLine(d, "spec.openstack.region", t.Openstack.GetRegion())
-		checkEndpoint(d, "spec.openstack.identity", t.Openstack.GetIdentity())
-	case *provisionrv1.ProviderSpec_Sim:
-		for _, f := range []struct {
-			name string
-			is   *durationpb.Duration
-		}{{"latency", t.Sim.GetLatency()}, {"boot", t.Sim.GetBoot()}, {"consistency", t.Sim.GetConsistency()}} {
-			if f.is != nil && (f.is.CheckValid() != nil || f.is.AsDuration() < 0 || f.is.AsDuration() > time.Hour) {
-				d.complain("spec.sim."+f.name, "", "is %s, but must be at least 0s and at most 1h", FormatDuration(f.is.AsDuration()))
+		switch value := value.Interface().(type) {
+		case string:
+			if f.Name() == regionField && atVendor(p) {
+				checkRegion(d, path, value, Traits(p), setting.GetHint())
+			}
+			checkLine(d, path, value)
+		case protoreflect.Message:
+			if endpoint, ok := value.Interface().(*provisionrv1.Endpoint); ok {
+				checkEndpoint(d, path, endpoint)
 			}
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.GetSpec().GetTags())) {
 		lower := strings.ToLower(key)
 		switch {
-		case !Cloud(ProviderKind(p)):
+		case !Cloud(p):
 			d.complain("spec.tags", "remove it", "a provider of kind %s does not support tags", ProviderKind(p))
 			return
 		case lower == "name" || strings.HasPrefix(lower, "provisionr-") || strings.HasPrefix(lower, "aws:"):
 			d.complain(under("spec.tags", key), "use another key", "is reserved by Provisionr or the cloud")
 		}
 	}
-	if owner := Owner(p); owner != "" && toLabel(owner) != owner {
-		d.complain(fmt.Sprintf("spec.%s.owner", ProviderKind(p)), "`provisionr cluster members` lists them", "%s is not the name of a member", show(owner))
-	}
 }
 
-// checkRegion checks a region's name, with a hint for the common mistake of giving a zone.
-func checkRegion(d *document, path, region string, good, zone *regexp.Regexp, example string) {
-	if region == "" || good.MatchString(region) {
+// checkRegion checks the name of a vendor's region, with a hint for the common mistake of giving a zone.
+func checkRegion(d *document, path, region string, traits *provisionrv1.ProviderTraits, hint string) {
+	if region == "" || traits.GetRegions() == "" {
 		return
 	}
-	if z := zone.FindStringSubmatch(region); z != nil {
-		d.complain(path, "write "+z[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", show(region))
-		return
+	regionOrZone := regexp.MustCompile("^(" + traits.GetRegions() + ")(?:" + traits.GetZoneSeparator() + "[a-z])?$")
+	switch match := regionOrZone.FindStringSubmatch(region); {
+	case match == nil:
+		d.complain(path, hint, "%s is not a region", show(region))
+	case match[1] != region:
+		d.complain(path, "write "+match[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", show(region))
 	}
-	d.complain(path, "for example "+example, "%s is not a region", show(region))
 }
 
 func checkLine(d *document, path, text string) {

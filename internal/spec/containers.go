@@ -25,7 +25,7 @@ func FitContainers(objects []*provisionrv1.Object, known func(name string) *prov
 		if j := slices.IndexFunc(objects, func(o *provisionrv1.Object) bool { return o.GetProvider() != nil && Name(o) == name }); j >= 0 {
 			provider = objects[j].GetProvider()
 		}
-		if rules, _ := rulesOf(ProviderKind(provider)); rules.sharedKernel {
+		if Traits(provider).GetSharedKernel() {
 			fitted[i] = proto.CloneOf(o)
 			fitted[i].GetPool().Spec = forContainers(spec)
 		}

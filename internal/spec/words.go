@@ -56,6 +56,9 @@ func requiredHint(f protoreflect.FieldDescriptor) string {
 
 // patternWords describes a pattern violation without quoting the pattern.
 func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key bool) (message, hint string, ok bool) {
+	if s := SettingOf(f); s.GetFault() != "" {
+		return show(value) + " " + s.GetFault(), s.GetHint(), true
+	}
 	words := map[protoreflect.FullName][2]string{
 		"Repository.uris":              {"is not an http or https URL", ""},
 		"Package.name":                 {"is not a package name", `lower-case letters, digits, "+", "-" and "."; a version goes into version:`},
@@ -75,10 +78,6 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		"Repository.suites":            {"is not a suite", "for example bookworm"},
 		"Repository.components":        {"is not a component", "for example main"},
 		"Endpoint.url":                 {"is not an http or https URL", "for example https://cloud.example.com:8443"},
-		"AwsProvider.region":           {"is not a region", "for example eu-central-1"},
-		"AwsProvider.role_arn":         {"is not the ARN of a role", "for example arn:aws:iam::123456789012:role/provisionr"},
-		"GceProvider.project":          {"is not the id of a project", "the id, not the name or number, for example my-project-123456"},
-		"GceProvider.region":           {"is not a region", "for example europe-west3"},
 		"Image.parameter":              {"is not the name of a parameter", "for example /aws/service/debian/release/12/latest/amd64"},
 		"Image.url":                    {"is neither an http or https URL nor an absolute path", "for example https://images.example.com/debian-12.qcow2"},
 		"Image.sha256":                 {"is not a SHA-256 hash", sha256Hint},

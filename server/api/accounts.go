@@ -29,7 +29,7 @@ func (q *inquiry) checkAccount(ctx context.Context) {
 	name := q.change.Name
 	before, machines := q.snapshot.Provider(name), state.MachinesAt(q.snapshot, name)
 	recorded := before.GetStatus().GetAccount()
-	if !spec.Cloud(spec.ProviderKind(before)) || state.SameSettings(before, q.resettled) || machines == 0 && recorded == "" {
+	if !spec.Cloud(before) || state.SameSettings(before, q.resettled) || machines == 0 && recorded == "" {
 		return
 	}
 	var account string

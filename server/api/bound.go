@@ -18,38 +18,25 @@ func own(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	}
 	for _, o := range objects {
 		p := o.GetProvider()
-		owner := ownerField(p)
-		if owner == nil {
+		if !spec.Bound(p) {
 			continue
 		}
-		before := snapshot.Provider(spec.Name(o))
+		before, owner := snapshot.Provider(spec.Name(o)), spec.Owner(p)
 		switch {
-		case *owner == "" && spec.ProviderKind(before) == spec.ProviderKind(p):
-			*owner = spec.Owner(before)
-		case *owner == "" && len(members) == 1:
-			*owner = members[0]
+		case owner == "" && spec.ProviderKind(before) == spec.ProviderKind(p):
+			owner = spec.Owner(before)
+		case owner == "" && len(members) == 1:
+			owner = members[0]
 		}
 		switch {
-		case *owner == "":
+		case owner == "":
 			return errs.New(errs.Invalid, "cannot apply Provider %q: spec.%s.owner is missing: it runs on the host of one member", spec.Name(o), spec.ProviderKind(p)).
 				WithHint("set owner to one of %s", strings.Join(members, ", "))
-		case !slices.Contains(members, *owner) && *owner != spec.Owner(before):
-			return errs.New(errs.Invalid, "cannot apply Provider %q: there is no member %q", spec.Name(o), *owner).
+		case !slices.Contains(members, owner) && owner != spec.Owner(before):
+			return errs.New(errs.Invalid, "cannot apply Provider %q: there is no member %q", spec.Name(o), owner).
 				WithHint("set owner to one of %s", strings.Join(members, ", "))
 		}
-	}
-	return nil
-}
-
-// ownerField returns a pointer to a provider's owner, or nil if any member can call the provider.
-func ownerField(p *provisionrv1.Provider) *string {
-	switch t := p.GetSpec().GetType().(type) {
-	case *provisionrv1.ProviderSpec_Local:
-		return &t.Local.Owner
-	case *provisionrv1.ProviderSpec_Qemu:
-		return &t.Qemu.Owner
-	case *provisionrv1.ProviderSpec_Sim:
-		return &t.Sim.Owner
+		spec.SetOwner(p, owner)
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func (q *inquiry) run(ctx context.Context) {
 		return
 	}
 	q.userData(network, p.Capabilities())
-	if spec.Cloud(q.kind(name)) {
+	if spec.Cloud(q.providerObject(name)) {
 		// For clouds, EnsureNetwork is read-only.
 		network, err = completed(ctx, p, network)
 		if err != nil {
@@ -180,14 +180,14 @@ func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider,
 	return q.base.providerOf(ctx, q.snapshot, name)
 }
 
-// kind returns a provider's kind, from the manifest or else from the state.
-func (q *inquiry) kind(name string) string {
+// providerObject returns a provider from the manifest or else from the state.
+func (q *inquiry) providerObject(name string) *provisionrv1.Provider {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name {
-			return spec.ProviderKind(p)
+			return p
 		}
 	}
-	return spec.ProviderKind(q.snapshot.Provider(name))
+	return q.snapshot.Provider(name)
 }
 
 // network returns the pool's network, from the manifest or else from the state.

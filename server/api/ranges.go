@@ -28,7 +28,7 @@ func (b *base) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*p
 // resolveNetwork looks a network up at its provider and fills in its missing values.
 func (q *inquiry) resolveNetwork(ctx context.Context) {
 	name := q.alone.GetSpec().GetProvider()
-	if !spec.Cloud(q.kind(name)) {
+	if !spec.Cloud(q.providerObject(name)) {
 		return
 	}
 	p, err := q.provider(ctx, name)

@@ -4131,7 +4131,7 @@ components:
         roleArn:
           description: An IAM role to assume for all calls.
           maxLength: 2048
-          pattern: ^(arn:[^ ]+)?$
+          pattern: ^(arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9_+=,.@/-]+)?$
           type:
             - string
             - "null"

@@ -85,5 +85,5 @@ func (n *neighbours) sourceName(s firewall.Source) string {
 // HasGroup reports whether a cloud's firewall is in front of a pool's machines.
 func HasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	at := s.Provider(state.ProviderName(pool))
-	return spec.Cloud(spec.ProviderKind(at)) || at.GetSpec().GetSim() != nil
+	return spec.Cloud(at)
 }

@@ -70,7 +70,7 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 		return nil, err
 	}
 	t := &target{name: pool.GetMetadata().GetName(), world: World(s, pool, network), own: own, policy: f.Policy(own)}
-	if t.cloud = spec.Cloud(spec.ProviderKind(s.Provider(state.ProviderName(pool)))); t.cloud {
+	if t.cloud = spec.Cloud(s.Provider(state.ProviderName(pool))); t.cloud {
 		t.group, _ = f.Cloud(own, t.world)
 	}
 	t.vpn = vpnRange(s, pool)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -22,14 +23,13 @@ type imageSettings interface {
 
 // SelectorOf returns what decides the image of a pool or machine at a provider. It returns nil if there is nothing to pin: the image is
 // given by its ID, or comes from a server's own host.
-func (s *Snapshot) SelectorOf(provider string, spec imageSettings) *provisionrv1.ImageSelector {
-	at := s.Provider(provider).GetSpec()
-	if s.FeatureLevel() < LevelImages || spec.GetImage().GetId() != "" || at.GetQemu() != nil || at.GetLocal() != nil {
+func (s *Snapshot) SelectorOf(provider string, of imageSettings) *provisionrv1.ImageSelector {
+	if s.FeatureLevel() < LevelImages || of.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
 		return nil
 	}
-	selector := &provisionrv1.ImageSelector{Provider: provider, Os: spec.GetOs(), Architecture: cmp.Or(spec.GetHardware().GetArchitecture(), "amd64")}
-	if proto.Size(spec.GetImage()) > 0 {
-		selector.Image = spec.GetImage()
+	selector := &provisionrv1.ImageSelector{Provider: provider, Os: of.GetOs(), Architecture: cmp.Or(of.GetHardware().GetArchitecture(), "amd64")}
+	if proto.Size(of.GetImage()) > 0 {
+		selector.Image = of.GetImage()
 	}
 	return selector
 }

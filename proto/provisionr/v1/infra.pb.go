@@ -1933,7 +1933,7 @@ var File_provisionr_v1_infra_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\x99\x02\n" +
+	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/traits.proto\"\x99\x02\n" +
 	"\bProvider\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -1960,44 +1960,47 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
-	"\x04type\x12\x05\xbaH\x02\b\x01\".\n" +
-	"\rLocalProvider\x12\x1d\n" +
-	"\x05owner\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18?R\x05owner\"V\n" +
+	"\x04type\x12\x05\xbaH\x02\b\x01\">\n" +
+	"\rLocalProvider\x12#\n" +
+	"\x05owner\x18\x01 \x01(\tB\r\xbaH\x04r\x02\x18?\xba\xf0\x18\x02\b\x01R\x05owner:\b\xb2\xf0\x18\x04\b\x03@\x01\"V\n" +
 	"\bEndpoint\x12/\n" +
 	"\x03url\x18\x01 \x01(\tB\x1d\xbaH\x1ar\x18\x18\x80\x102\x13^(https?://[^ ]+)?$R\x03url\x12\x19\n" +
-	"\x02ca\x18\x02 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x02ca\"\xac\x02\n" +
-	"\vAwsProvider\x12C\n" +
-	"\x06region\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x06region\x12\"\n" +
-	"\aprofile\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\aprofile\x123\n" +
-	"\brole_arn\x18\x03 \x01(\tB\x18\xbaH\x15r\x13\x18\x80\x102\x0e^(arn:[^ ]+)?$R\aroleArn\x12)\n" +
+	"\x02ca\x18\x02 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x02ca\"\xa0\x05\n" +
+	"\vAwsProvider\x12t\n" +
+	"\x06region\x18\x01 \x01(\tB\\\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$\xba\xf0\x18-\b\x01\x1a\x0fis not a region\"\x18for example eu-central-1R\x06region\x12\"\n" +
+	"\aprofile\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\aprofile\x12\xb7\x01\n" +
+	"\brole_arn\x18\x03 \x01(\tB\x9b\x01\xbaHCrA\x18\x80\x102<^(arn:aws[a-z-]*:iam::[0-9]{12}:role/[A-Za-z0-9_+=,.@/-]+)?$\xba\xf0\x18Q\x1a\x18is not the ARN of a role\"5for example arn:aws:iam::123456789012:role/provisionrR\aroleArn\x12)\n" +
 	"\x03ec2\x18\x04 \x01(\v2\x17.provisionr.v1.EndpointR\x03ec2\x12)\n" +
 	"\x03ssm\x18\x05 \x01(\v2\x17.provisionr.v1.EndpointR\x03ssm\x12)\n" +
-	"\x03sts\x18\x06 \x01(\v2\x17.provisionr.v1.EndpointR\x03sts\"\xf8\x01\n" +
-	"\vGceProvider\x12J\n" +
-	"\aproject\x18\x01 \x01(\tB0\xbaH-\xc8\x01\x01r(\x18\x80\x012#^[a-z0-9.:]([-a-z0-9.:]*[a-z0-9])?$R\aproject\x12@\n" +
-	"\x06region\x18\x02 \x01(\tB(\xbaH%\xc8\x01\x01r \x18?2\x1c^[a-z]([-a-z0-9]*[a-z0-9])?$R\x06region\x121\n" +
-	"\acompute\x18\x03 \x01(\v2\x17.provisionr.v1.EndpointR\acompute\x12(\n" +
-	"\x0funauthenticated\x18\x04 \x01(\bR\x0funauthenticated\"\xca\x01\n" +
-	"\x11OpenstackProvider\x12\x1e\n" +
-	"\x05cloud\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\x05cloud\x12 \n" +
-	"\x06region\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\x06region\x123\n" +
+	"\x03sts\x18\x06 \x01(\v2\x17.provisionr.v1.EndpointR\x03sts:\xbb\x01\xb2\xf0\x18\xb6\x01\b\x01\x12\x02id\x12\tparameter\x12\x04name\x18\x01 \x01(\x010\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\akeyPair:\bidentity:\x06spread:\x0efirewallGroups:\x0fpublicAddresses:\fmetadataHopsR\x03ec2Z#[a-z]{2,5}(-[a-z]+){1,3}-[0-9]{1,2}\"\x9d\x05\n" +
+	"\vGceProvider\x12\xac\x01\n" +
+	"\aproject\x18\x01 \x01(\tB\x91\x01\xbaH-\xc8\x01\x01r(\x18\x80\x012#^[a-z0-9.:]([-a-z0-9.:]*[a-z0-9])?$\xba\xf0\x18]\b\x01\x1a\x1ais not the id of a project\"=the id, not the name or number, for example my-project-123456R\aproject\x12q\n" +
+	"\x06region\x18\x02 \x01(\tBY\xbaH%\xc8\x01\x01r \x18?2\x1c^[a-z]([-a-z0-9]*[a-z0-9])?$\xba\xf0\x18-\b\x01\x1a\x0fis not a region\"\x18for example europe-west3R\x06region\x121\n" +
+	"\acompute\x18\x03 \x01(\v2\x17.provisionr.v1.EndpointR\acompute\x12\x9b\x01\n" +
+	"\x0funauthenticated\x18\x04 \x01(\bBq\xba\xf0\x18m\x10\x01\x1a!Google's API requires credentials\"Fremove it, or set compute.url to an endpoint that needs no credentialsR\x0funauthenticated:\x9a\x01\xb2\xf0\x18\x95\x01\b\x01\x12\x02id\x12\x06family\x12\x04name \x01(\x010\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\bidentity:\x06spread:\x0efirewallGroups:\x0fpublicAddressesR\acomputeZ\x17[a-z]+-[a-z]+[0-9]{1,2}b\x01-\"\xd0\x02\n" +
+	"\x11OpenstackProvider\x12$\n" +
+	"\x05cloud\x18\x01 \x01(\tB\x0e\xbaH\x05r\x03\x18\x80\x01\xba\xf0\x18\x02\b\x01R\x05cloud\x12&\n" +
+	"\x06region\x18\x02 \x01(\tB\x0e\xbaH\x05r\x03\x18\x80\x01\xba\xf0\x18\x02\b\x01R\x06region\x123\n" +
 	"\bidentity\x18\x03 \x01(\v2\x17.provisionr.v1.EndpointR\bidentity\x12>\n" +
-	"\tinterface\x18\x04 \x01(\tB \xbaH\x1dr\x1bR\x00R\x06publicR\binternalR\x05adminR\tinterface\"z\n" +
-	"\fQemuProvider\x12\x1d\n" +
-	"\x05owner\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18?R\x05owner\x123\n" +
+	"\tinterface\x18\x04 \x01(\tB \xbaH\x1dr\x1bR\x00R\x06publicR\binternalR\x05adminR\tinterface:x\xb2\xf0\x18t\b\x02\x12\x02id\x12\x04name \x01(\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\akeyPair:\rpublicNetwork:\x06spread:\x0efirewallGroups:\x0fpublicAddresses\"\x8f\x01\n" +
+	"\fQemuProvider\x12#\n" +
+	"\x05owner\x18\x01 \x01(\tB\r\xbaH\x04r\x02\x18?\xba\xf0\x18\x02\b\x01R\x05owner\x123\n" +
 	"\vaccelerator\x18\x02 \x01(\tB\x11\xbaH\x0er\fR\x00R\x03kvmR\x03tcgR\vaccelerator\x12\x16\n" +
-	"\x06golden\x18\x03 \x01(\bR\x06golden\"\xf8\x02\n" +
-	"\vSimProvider\x12\x1d\n" +
-	"\x05owner\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18?R\x05owner\x12\x12\n" +
-	"\x04seed\x18\x02 \x01(\x04R\x04seed\x123\n" +
-	"\alatency\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\alatency\x12-\n" +
-	"\x04boot\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04boot\x12;\n" +
-	"\vconsistency\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vconsistency\x12\x1a\n" +
+	"\x06golden\x18\x03 \x01(\bR\x06golden:\r\xb2\xf0\x18\t\b\x03\x12\x03url(\x01\"\xdb\x04\n" +
+	"\vSimProvider\x12#\n" +
+	"\x05owner\x18\x01 \x01(\tB\r\xbaH\x04r\x02\x18?\xba\xf0\x18\x02\b\x01R\x05owner\x12\x12\n" +
+	"\x04seed\x18\x02 \x01(\x04R\x04seed\x12B\n" +
+	"\alatency\x18\x03 \x01(\v2\x19.google.protobuf.DurationB\r\xbaH\n" +
+	"\xaa\x01\a\"\x03\b\x90\x1c2\x00R\alatency\x12<\n" +
+	"\x04boot\x18\x04 \x01(\v2\x19.google.protobuf.DurationB\r\xbaH\n" +
+	"\xaa\x01\a\"\x03\b\x90\x1c2\x00R\x04boot\x12J\n" +
+	"\vconsistency\x18\x05 \x01(\v2\x19.google.protobuf.DurationB\r\xbaH\n" +
+	"\xaa\x01\a\"\x03\b\x90\x1c2\x00R\vconsistency\x12\x1a\n" +
 	"\bcapacity\x18\x06 \x01(\rR\bcapacity\x126\n" +
 	"\n" +
 	"fault_rate\x18\a \x01(\x01B\x17\xbaH\x14\x12\x12\x11\x00\x00\x00\x00\x00\x00\xf0?)\x00\x00\x00\x00\x00\x00\x00\x00R\tfaultRate\x12A\n" +
-	"\x10reclaim_per_hour\x18\b \x01(\x01B\x17\xbaH\x14\x12\x12\x19\x00\x00\x00\x00\x00@\x8f@)\x00\x00\x00\x00\x00\x00\x00\x00R\x0ereclaimPerHour\"\x10\n" +
-	"\x0eStaticProvider\"\x8f\x02\n" +
+	"\x10reclaim_per_hour\x18\b \x01(\x01B\x17\xbaH\x14\x12\x12\x19\x00\x00\x00\x00\x00@\x8f@)\x00\x00\x00\x00\x00\x00\x00\x00R\x0ereclaimPerHour:\xad\x01\xb2\xf0\x18\xa8\x01\b\x02\x12\x02id\x12\tparameter\x12\x06family\x12\x03url\x12\x04name \x01(\x010\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\akeyPair:\bidentity:\rpublicNetwork:\x06spread:\x0efirewallGroups:\x0fpublicAddresses:\fmetadataHopsH\x01\"\x18\n" +
+	"\x0eStaticProvider:\x06\xb2\xf0\x18\x02\b\x04\"\x8f\x02\n" +
 	"\aNetwork\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2186,6 +2189,7 @@ func file_provisionr_v1_infra_proto_init() {
 		return
 	}
 	file_provisionr_v1_meta_proto_init()
+	file_provisionr_v1_traits_proto_init()
 	file_provisionr_v1_infra_proto_msgTypes[2].OneofWrappers = []any{
 		(*ProviderSpec_Local)(nil),
 		(*ProviderSpec_Aws)(nil),
