@@ -26,7 +26,7 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
-	certificate, err := s.id.store.Certificate()
+	certificate, err := s.member.Certificate()
 	if err != nil {
 		return api.Adoption{}, err
 	}

@@ -24,14 +24,14 @@ func TestRotationLocksNobodyOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, command := range commands {
-		if err := a.commit(t.Context(), command); err != nil {
+		if err := a.member.Commit(t.Context(), command); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c.start(away.config)
 	c.eventually("the first authority is retired", func() error {
 		for name, m := range c.members {
-			cert, err := m.id.store.Certificate()
+			cert, err := m.member.Certificate()
 			if err != nil {
 				return err
 			}

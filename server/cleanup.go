@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider/host/network"
@@ -40,8 +41,8 @@ func CleanHost(ctx context.Context, dataDir, cluster string, logger *slog.Logger
 
 // ReleaseHost removes the bridges, rules, cgroups and kernel settings of a stopped member, unless it has machines or kept disks on this
 // host. Its data stays, and its next start sets them up again.
-func ReleaseHost(ctx context.Context, dataDir, cluster string) error {
-	unlock, err := lock(dataDir)
+func ReleaseHost(ctx context.Context, dataDir, clusterID string) error {
+	unlock, err := cluster.Lock(dataDir)
 	if err != nil {
 		return err
 	}
@@ -57,10 +58,10 @@ func ReleaseHost(ctx context.Context, dataDir, cluster string) error {
 	}
 	var scopes []string
 	if len(glob(localDir)) > 0 {
-		scopes = append(scopes, host.Scope(cluster, ""))
+		scopes = append(scopes, host.Scope(clusterID, ""))
 	}
 	for _, dir := range glob(qemuDirs) {
-		scopes = append(scopes, host.Scope(cluster, filepath.Base(dir)))
+		scopes = append(scopes, host.Scope(clusterID, filepath.Base(dir)))
 	}
 	var failed error
 	for _, scope := range scopes {

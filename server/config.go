@@ -106,9 +106,6 @@ type Config struct {
 	Progress func(line string)
 	// Logger gets everything else. Required.
 	Logger *slog.Logger
-
-	// patience overrides Raft's heartbeat, election and lease timeouts in tests.
-	patience time.Duration
 }
 
 // Credentials of a user, in PEM.

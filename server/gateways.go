@@ -52,7 +52,7 @@ func (s *Server) serveGateways(ctx context.Context, known []netip.Addr) error {
 			changed := s.store.Watch(state.TableNetworks, state.TableProviders)
 			var again <-chan time.Time
 			wanted := s.gateways(s.store.Read())
-			if s.current.Load() && !s.publishGateways(ctx) {
+			if s.member.Current() && !s.publishGateways(ctx) {
 				again = time.After(gatewayRetry)
 			}
 			for _, gateway := range wanted {
@@ -82,7 +82,7 @@ func (s *Server) publishGateways(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	err := s.putRecord(ctx)
+	err := s.member.Register(ctx)
 	if err != nil && ctx.Err() == nil {
 		s.config.Logger.Warn("cannot publish this server's address on a network", "err", err)
 	}
@@ -114,7 +114,7 @@ func (s *Server) serveGateway(ctx context.Context, group *errgroup.Group, gatewa
 	}
 	// A DNS port in use is not fatal, because machines resolve each other's names locally.
 	names, dns := errgroup.WithContext(ctx)
-	if err := s.names.listen(dns, names, []netip.Addr{gateway}); err != nil {
+	if err := s.names.Listen(dns, names, []netip.Addr{gateway}); err != nil {
 		s.config.Logger.Warn("cannot answer dns on a gateway", "gateway", gateway, "err", err)
 		return fail()
 	}

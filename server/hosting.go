@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -132,11 +131,4 @@ func (c consoles) Console(ctx context.Context, m *provisionrv1.Machine) (string,
 	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
 	return p.Console(ctx, m.GetMetadata().GetName(), m.GetStatus().GetProviderId())
-}
-
-// sameMember compares member records, ignoring metadata.
-func sameMember(a, b *provisionrv1.Member) bool {
-	a, b = proto.CloneOf(a), proto.CloneOf(b)
-	a.Metadata, b.Metadata = nil, nil
-	return proto.Equal(a, b)
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,7 +26,7 @@ func TestEmptyServerInheritsNoVote(t *testing.T) {
 			config.DataDir = t.TempDir()
 			if recordDeleted {
 				remove := &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}}
-				if err := a.commit(t.Context(), remove); err != nil {
+				if err := a.member.Commit(t.Context(), remove); err != nil {
 					t.Fatal(err)
 				}
 				config.JoinToken = a.joinToken(t)
@@ -33,7 +35,7 @@ func TestEmptyServerInheritsNoVote(t *testing.T) {
 				t.Fatal(err)
 			}
 			members, _ := c.leader().node.Members(t.Context())
-			if last := members[len(members)-1]; nameOf(last) != "c" || last.GetVoter() {
+			if last := members[len(members)-1]; last.GetMember().GetMetadata().GetName() != "c" || last.GetVoter() {
 				t.Errorf("before it has started: %v", last)
 			}
 			c.start(config) // This waits for its vote.
@@ -45,11 +47,11 @@ func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
 	c := newTrio(t)
 	a := c.join("a")
 	c.eventually("the server list is saved", func() error {
-		_, err := os.Stat(filepath.Join(a.id.dir, knownFile))
+		_, err := os.Stat(filepath.Join(a.config.DataDir, "identity", "servers"))
 		return err
 	})
 	a.stop()
-	if err := os.RemoveAll(a.raftDir()); err != nil {
+	if err := os.RemoveAll(filepath.Join(a.config.DataDir, "raft")); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -62,6 +64,7 @@ func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
 func TestRemovedServerCannotReturn(t *testing.T) {
 	c := newTrio(t)
 	a, b := c.join("a"), c.join("b")
+	record := b.store.Read().Member("b")
 	if _, err := provisionrv1.NewClusterServiceClient(a.api).RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "b"}); err != nil {
 		t.Fatal(err)
 	}
@@ -74,13 +77,13 @@ func TestRemovedServerCannotReturn(t *testing.T) {
 	// The last step of a join that began before the removal.
 	token, err := ca.ParseServerToken(b.config.JoinToken)
 	if err == nil {
-		err = a.commit(t.Context(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: b.self(), JoinToken: token.ID}}})
+		err = a.member.Commit(t.Context(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: record, JoinToken: token.ID}}})
 	}
 	if !errs.Is(err, errs.Denied) {
 		t.Errorf("a late join: %v", err)
 	}
-	update := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: b.self()}}}
-	if err := a.commit(t.Context(), update); !errs.Is(err, errs.Denied) {
+	update := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: record}}}
+	if err := a.member.Commit(t.Context(), update); !errs.Is(err, errs.Denied) {
 		t.Errorf("a late update of its record: %v", err)
 	}
 }
@@ -109,11 +112,10 @@ func TestLearnerDoesNotReplaceTheOnlyVoter(t *testing.T) {
 
 // ensureMembership makes only the first step of a start, which joins if the data directory is empty.
 func ensureMembership(t *testing.T, config Config) error {
-	s, release, err := open(config)
-	if err != nil {
-		t.Fatal(err)
+	enough := errors.New("no port")
+	config.Simulation.Listen = func(string, string) (net.Listener, error) { return nil, enough }
+	if err := Run(t.Context(), config); !errors.Is(err, enough) {
+		return err
 	}
-	defer release()
-	_, err = s.ensureMembership(t.Context())
-	return err
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -13,20 +14,30 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/seal"
 )
 
 // expire gives a member that is stopped the certificate that it would have after months on a shelf.
 func (m *running) expire(t *testing.T) {
 	t.Helper()
+	dir := filepath.Join(m.config.DataDir, "identity")
+	store, err := pki.OpenStore(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := seal.OpenMemberKey(filepath.Join(dir, "sealing.key"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	long := func() time.Time { return time.Now().Add(-30 * time.Minute) }
-	authority, err := ca.New(ca.Config{State: func() ca.Records { return m.store.Read() }, Member: m.config.Name, Key: m.id.seal, Now: long})
+	authority, err := ca.New(ca.Config{State: func() ca.Records { return m.store.Read() }, Member: m.config.Name, Key: key, Now: long})
 	if err != nil {
 		t.Fatal(err)
 	}
 	id := pki.ID{Cluster: m.cluster(), Kind: pki.Server, Name: m.config.Name}
-	chain, err := authority.Issue(id, m.id.store.Key().Public(), 10*time.Minute)
+	chain, err := authority.Issue(id, store.Key().Public(), 10*time.Minute)
 	if err == nil {
-		err = m.id.store.Put(chain, m.ca.RootsPEM())
+		err = store.Put(chain, m.ca.RootsPEM())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +51,7 @@ func TestOffForLong(t *testing.T) {
 	all := []*running{c.join("a"), c.join("b"), c.join("c")}
 	renewed := func(m *running) {
 		t.Helper()
-		cert, err := m.id.store.Certificate()
+		cert, err := m.member.Certificate()
 		if err != nil || pki.Expired(cert.Leaf, time.Now()) {
 			t.Errorf("%s serves with a certificate that ended at %v (%v)", m.config.Name, cert.Leaf.NotAfter, err)
 		}

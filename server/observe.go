@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/provisionr/provisionr/dnsserver"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/metrics"
@@ -30,7 +29,7 @@ func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(
 
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
-		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.stats, Ask: s.fleet.Ask,
+		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.Stats, Ask: s.fleet.Ask,
 		Connected: s.fleet.Connected,
 	})
 }
@@ -46,13 +45,4 @@ func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, err
 		s.tracer.Instrument(&c)
 	}
 	return api.New(c)
-}
-
-func (r *dnsService) stats() (all []dnsserver.Stats) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, l := range r.listeners {
-		all = append(all, l.Stats())
-	}
-	return all
 }

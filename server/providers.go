@@ -155,7 +155,7 @@ func (s *Server) reportBroken(ctx context.Context, p *provisionrv1.Provider, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	failed := s.commit(ctx, eventCommand(&provisionrv1.Event{
+	failed := s.member.Commit(ctx, eventCommand(&provisionrv1.Event{
 		Reason: "ProviderFailed", Warning: true, Message: "provider " + p.GetMetadata().GetName() + " on member " + s.config.Name + ": " + err.Error(),
 	}))
 	if failed != nil && ctx.Err() == nil {

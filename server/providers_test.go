@@ -12,7 +12,6 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -164,54 +163,11 @@ func TestBrokenKeepsItsCapabilities(t *testing.T) {
 	}
 }
 
-// levels is a Raft that this member leads.
-type levels struct {
-	store  *state.Store
-	refuse int
-	asked  []uint32
-}
-
-func (l *levels) LeaderLoop(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
-
-func (l *levels) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
-	level := cmd.GetSetFeatureLevel().GetLevel()
-	l.asked = append(l.asked, level)
-	if l.refuse > 0 {
-		l.refuse--
-		return nil, errors.New("no quorum")
+func change(store *state.Store, with func(*state.Tx)) {
+	tx := store.Begin()
+	with(tx)
+	if err := tx.Commit(); err != nil {
+		panic(err)
 	}
-	change(l.store, func(tx *state.Tx) { tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level}) })
-	return nil, nil
-}
-
-// The level rises with the last member that is upgraded, and not before.
-func TestLeveller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := state.New()
-		raft := &levels{store: store, refuse: 1}
-		member := func(name string, level uint32) *provisionrv1.Member {
-			m := memberRow(name, name+":1")
-			m.FeatureLevel = level
-			return m
-		}
-		change(store, func(tx *state.Tx) {
-			tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: 1})
-			tx.Put(member("a", 2))
-			tx.Put(member("b", 1))
-		})
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		go func() { _ = (&leveller{store: store, raft: raft, log: slog.New(slog.DiscardHandler)}).run(ctx) }()
-		synctest.Wait()
-		if len(raft.asked) > 0 {
-			t.Errorf("raised over a member's head: %v", raft.asked)
-		}
-		change(store, func(tx *state.Tx) { tx.Put(member("b", 3)) })
-		synctest.Wait()
-		time.Sleep(admitRetry)
-		synctest.Wait()
-		if level := store.Read().Cluster().GetFeatureLevel(); level != 2 || !slices.Equal(raft.asked, []uint32{2, 2}) {
-			t.Errorf("level %d after %v", level, raft.asked)
-		}
-	})
+	store.Publish()
 }

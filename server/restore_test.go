@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -23,6 +24,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/consensus"
 )
 
 // trio is a cluster whose members run in this process.
@@ -74,9 +76,13 @@ func (c *trio) config(name string) Config {
 	config := Config{
 		Name: name, DataDir: c.t.TempDir(), CacheDir: c.t.TempDir(), AgentDir: c.agents, Advertise: "127.0.0.1",
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
-		Ports:    Ports{API: porttest.Reserve(c.t), Agent: porttest.Reserve(c.t), Member: porttest.Reserve(c.t), DNS: porttest.Reserve(c.t)},
-		Admin:    func(admin Credentials) error { c.admin = admin; return nil },
-		patience: c.patience, NonVoting: c.nonVoting,
+		Ports:     Ports{API: porttest.Reserve(c.t), Agent: porttest.Reserve(c.t), Member: porttest.Reserve(c.t), DNS: porttest.Reserve(c.t)},
+		Admin:     func(admin Credentials) error { c.admin = admin; return nil },
+		NonVoting: c.nonVoting,
+	}
+	patience := c.patience
+	config.Simulation.Raft = func(raft *consensus.Config) {
+		raft.HeartbeatTimeout, raft.ElectionTimeout, raft.LeaseTimeout = patience, patience, patience
 	}
 	for _, m := range c.members {
 		config.JoinToken, config.JoinAddress = m.joinToken(c.t), m.config.hostPort(m.config.Ports.API)
@@ -249,8 +255,10 @@ func (c *trio) healthy(what string) {
 			if _, err := m.ca.IssueServer("other", key.Public(), nil); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			if f := faultsOf(m.store.Read(), m.node.Servers()); f.String() != "" {
-				return errors.New(f.String())
+			sealed := m.store.Read().SealedKey()
+			holders := slices.Sorted(maps.Keys(sealed.GetWrapped()))
+			if !slices.Equal(holders, slices.Sorted(maps.Keys(c.members))) || sealed.GetOldest() != sealed.GetNewest() {
+				return fmt.Errorf("%s: %v have the data keys %d to %d", name, holders, sealed.GetOldest(), sealed.GetNewest())
 			}
 		}
 		return nil

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/netip"
@@ -10,7 +9,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -18,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/boot"
-	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/console"
 	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -46,38 +44,31 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err := s.serveAgents(ctx, group, hosts); err != nil {
 		return err
 	}
-	if err := s.serveNames(ctx, group, s.config.dnsHosts(gateways...)); err != nil {
+	if err := s.names.Listen(ctx, group, s.config.dnsHosts(gateways...)); err != nil {
 		return err
 	}
+	group.Go(func() error { return s.names.Run(ctx) })
+	group.Go(func() error { return s.zoneKeys.Follow(ctx, s.online) })
 	if err := s.serveAPI(ctx, group, hosts); err != nil {
 		return err
 	}
 	group.Go(func() error { return s.serveGateways(ctx, gateways) })
-	renewer, err := ca.NewRenewer(ca.RenewConfig{
-		CA: s.ca, Store: s.id.store, Member: s.config.Name, Hosts: s.certificateHosts, Outdated: s.authoritiesOutdated,
-		Changed: func() <-chan struct{} { return s.store.Watch(state.TableAuthorities) },
-		Logger:  s.config.Logger.With("part", "ca"),
-	})
-	if err != nil {
-		return err
+	s.warner = &notify.Warner{
+		Store: s.store, Authorities: s.ca.Authorities, Members: membership{s.node, s}.Members, Commit: s.member.Commit, Logger: s.config.Logger,
 	}
-	group.Go(func() error { return renewer.Run(ctx) })
-	group.Go(func() error { return s.keepKnown(ctx) })
-	group.Go(func() error {
-		if err := s.catchUpAndRegister(ctx); err != nil || ctx.Err() != nil {
-			return err
-		}
-		// Renew first, so that clients get a valid certificate even after a long downtime.
-		renewer.Renew(ctx)
-		s.config.Ready()
-		return s.startLoop(ctx, group)
+	return s.member.Maintain(ctx, group, cluster.Hooks{
+		Check: func(current *state.Snapshot) error { return s.config.checkNetwork(current.Network(localName)) },
+		Ready: func() error {
+			s.config.Ready()
+			return s.startLoop(ctx, group)
+		},
+		Remove: s.actor.RemoveMember, Warn: s.warner.Raise,
 	})
-	return nil
 }
 
 func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	config, err := pki.ServerTLS(pki.ServerConfig{
-		Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Agent},
+		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Agent},
 		Optional: true, ExpiredGrace: session.RenewGrace, Protocols: []string{"h2"},
 	})
 	if err != nil {
@@ -98,9 +89,9 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	log := s.config.Logger.With("part", "api")
 	metrics := s.newMetrics()
 	door, err := auth.New(auth.Config{
-		State: func() auth.Records { return s.store.Read() }, Roots: s.roots, RateLimit: s.config.APIRateLimit,
+		State: func() auth.Records { return s.store.Read() }, Roots: s.member.Roots, RateLimit: s.config.APIRateLimit,
 		Public:  []string{api.JoinMethod, provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName},
-		Current: s.current.Load, Audit: s.trail.Append, Rejected: metrics.CountRejection, Logger: log,
+		Current: s.member.Current, Audit: s.trail.Append, Rejected: metrics.CountRejection, Logger: log,
 		Changed: func() <-chan struct{} {
 			return s.store.Watch(state.TableUsers, state.TableTokens, state.TableMembers, state.TableAuthorities, state.TableRevocations)
 		},
@@ -128,7 +119,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	}
 	s.actor = service.Actor()
 	config, err := pki.ServerTLS(pki.ServerConfig{
-		Certificate: s.id.store.Certificate, Roots: s.roots, Cluster: s.cluster(),
+		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.cluster(),
 		Optional: true, Protocols: api.Protocols(),
 	})
 	if err != nil {
@@ -141,6 +132,10 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	s.apiPort = listener
 	group.Go(func() error { return service.Run(ctx, listener, config) })
 	return nil
+}
+
+func (s *Server) future(caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
+	return cluster.Future(s.store, caller, command)
 }
 
 func (s *Server) bootHandler() (http.Handler, error) {
@@ -160,27 +155,17 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 		return err
 	}
 	group.Go(func() error { return loop.Run(ctx) })
-	members := &admission{store: s.store, raft: s.node, log: s.config.Logger.With("part", "member")}
-	group.Go(func() error { return members.run(ctx) })
-	levels := &leveller{store: s.store, raft: s.node, caller: s.caller(), log: members.log}
-	group.Go(func() error { return levels.run(ctx) })
-	key := &dataKey{self: s.config.Name, store: s.store, raft: s.node, ca: s.ca, caller: s.caller(), log: members.log}
-	group.Go(func() error { return key.run(ctx) })
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.zoneKeys.Keep) })
-	group.Go(func() error {
-		return s.node.LeaderLoop(ctx, func(ctx context.Context) error { return s.ca.KeepSSH(ctx, s.watchAuthorities, s.commit) })
-	})
-	group.Go(func() error { return s.node.LeaderLoop(ctx, s.keepAuthorities) })
 	for _, text := range s.config.Notify {
 		target, err := notify.Parse(text)
 		if err != nil {
 			return err
 		}
-		s.targets = append(s.targets, target)
+		s.warner.Targets = append(s.warner.Targets, target)
 	}
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.commit, Notify: s.notifyAll,
+		Commit: s.member.Commit, Notify: s.warner.Tell,
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
 	if s.tracer != nil {
@@ -193,41 +178,26 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 
 // startMaintenance starts the loops that look after the servers themselves.
 func (s *Server) startMaintenance(ctx context.Context, group *errgroup.Group) {
-	group.Go(func() error { return s.node.LeaderLoop(ctx, s.raiseWarnings) })
-	if s.config.RemoveDeadAfter > 0 {
-		group.Go(func() error { return s.node.LeaderLoop(ctx, s.removeDeadMembers) })
-	}
+	group.Go(func() error { return s.node.LeaderLoop(ctx, s.warner.Run) })
 	if s.backups != nil {
 		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles}
 		group.Go(func() error { return s.backups.Run(ctx, source) })
 	}
 }
 
-// notifyAll sends a message to every notification target.
-func (s *Server) notifyAll(ctx context.Context, subject, text string) error {
-	name := cmp.Or(s.store.Read().Cluster().GetName(), "provisionr")
-	return notify.Broadcast(ctx, s.targets, notify.Notice{Cluster: name, Subject: subject, Message: text})
+func (s *Server) backupFiles() (map[string][]byte, error) {
+	snapshot, identity, err := s.member.Export()
+	return backup.Files(snapshot, identity), err
 }
 
 // startNotices sends notifications about rollouts that need an operator, while this member leads.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
-	for _, target := range notify.Distinguish(s.targets) {
+	for _, target := range notify.Distinguish(s.warner.Targets) {
 		notifier := notify.New(notify.Config{
-			Store: s.store, Target: target, Rollouts: api.Rollouts, Commit: s.commit, Logger: s.config.Logger.With("part", "notify"),
+			Store: s.store, Target: target, Rollouts: api.Rollouts, Commit: s.member.Commit, Logger: s.config.Logger.With("part", "notify"),
 		})
 		group.Go(func() error { return s.node.LeaderLoop(ctx, notifier.Run) })
 	}
-}
-
-// watchAuthorities returns a channel that is closed when the authorities or the cluster change.
-func (s *Server) watchAuthorities() <-chan struct{} {
-	return s.store.Watch(state.TableAuthorities, state.TableCluster)
-}
-
-// commit applies a command with this member as the caller.
-func (s *Server) commit(ctx context.Context, command *raftlogv1.Command) error {
-	_, err := s.node.Do(ctx, s.caller(), "", command)
-	return err
 }
 
 // reportTimeout bounds the commit of an event or of this member's record.
@@ -243,42 +213,4 @@ func (s *Server) memberNames() []string {
 		names = append(names, m.GetMetadata().GetName())
 	}
 	return names
-}
-
-// catchUpAndRegister waits for the state to catch up, and updates this member's record.
-func (s *Server) catchUpAndRegister(ctx context.Context) error {
-	for ctx.Err() == nil {
-		err := s.node.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
-		if err == nil {
-			if !s.current.Swap(true) {
-				close(s.caughtUp)
-			}
-			if err := s.config.checkNetwork(s.store.Read().Network(localName)); err != nil {
-				return err
-			}
-			if err = s.putRecord(ctx); s.config.NonVoting && errs.Is(err, errs.Unsupported) {
-				return errs.New(errs.Unsupported, "cannot become a non-voting member: %w", err).WithHint("omit --non-voting until the upgrade of all servers is complete")
-			}
-		}
-		if err == nil {
-			return nil
-		}
-		s.config.Logger.Info("the cluster is not ready; waiting", "err", err)
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-		}
-	}
-	return nil
-}
-
-func (s *Server) putRecord(ctx context.Context) error {
-	present, wanted := s.store.Read().Member(s.config.Name), s.self()
-	if present == nil {
-		return errs.New(errs.Unavailable, "this member's record has not arrived yet")
-	}
-	if sameMember(present, wanted) {
-		return nil
-	}
-	return s.commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: wanted}}})
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/cluster"
 )
 
 // maintain does one random task on the servers themselves.
@@ -60,7 +60,7 @@ func (m *member) replace(random *rand.Rand) {
 	defer func() { m.inMaintenance = false }()
 	if err := m.callCluster("remove "+name, func(ctx context.Context, c provisionrv1.ClusterServiceClient) (err error) {
 		// An operator who sees the server stop because it was removed does not repeat an interrupted command.
-		if !server.Removed(m.config.DataDir) {
+		if !cluster.Removed(m.config.DataDir) {
 			_, err = c.RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: name})
 		}
 		return err

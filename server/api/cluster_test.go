@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/member"
 	"github.com/provisionr/provisionr/server/seal"
 )
 
@@ -49,17 +50,17 @@ func TestJoin(t *testing.T) {
 	c.ok(err)
 	token, err := ca.ParseServerToken(resp.Token)
 	c.ok(err)
-	csr, key, member := newServer(t, "b")
+	csr, key, record := newServer(t, "b")
 
 	wrong := token
 	wrong.Secret = bytes.Repeat([]byte{1}, 32)
 	before := c.store.Read().Version().GetIndex()
-	if _, err := JoinCluster(t.Context(), c.addr, wrong, csr, member); !errs.Is(err, errs.Denied) {
+	if _, err := member.Join(t.Context(), c.addr, wrong, csr, record); !errs.Is(err, errs.Denied) {
 		t.Errorf("wrong secret: %v", err)
 	}
-	large := proto.CloneOf(member)
+	large := proto.CloneOf(record)
 	large.Version = strings.Repeat("x", 1<<20)
-	if _, err := JoinCluster(t.Context(), c.addr, token, csr, large); err == nil {
+	if _, err := member.Join(t.Context(), c.addr, token, csr, large); err == nil {
 		t.Error("a stranger may send as much as it likes")
 	}
 	if after := c.store.Read().Version().GetIndex(); after != before {
@@ -67,11 +68,11 @@ func TestJoin(t *testing.T) {
 	}
 	stranger := token
 	stranger.Pin = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
-	if _, err := JoinCluster(t.Context(), c.addr, stranger, csr, member); err == nil {
+	if _, err := member.Join(t.Context(), c.addr, stranger, csr, record); err == nil {
 		t.Error("the server's pin is not checked")
 	}
 	_, _, taken := newServer(t, "a")
-	if _, err := JoinCluster(t.Context(), c.addr, token, csr, taken); !errs.Is(err, errs.Exists) {
+	if _, err := member.Join(t.Context(), c.addr, token, csr, taken); !errs.Is(err, errs.Exists) {
 		t.Errorf("a present member's name: %v", err)
 	}
 	if c.store.Read().Member("b") != nil {
@@ -81,7 +82,7 @@ func TestJoin(t *testing.T) {
 	// A server that did not get the answer asks again.
 	var joined *memberv1.JoinResponse
 	for range 2 {
-		joined, err = JoinCluster(t.Context(), c.addr, token, csr, member)
+		joined, err = member.Join(t.Context(), c.addr, token, csr, record)
 		c.ok(err)
 	}
 	chain, err := pki.ParseCerts(joined.Certificate)
@@ -101,7 +102,7 @@ func TestJoin(t *testing.T) {
 	}
 
 	csr2, _, third := newServer(t, "c")
-	if _, err := JoinCluster(t.Context(), c.addr, token, csr2, third); !errs.Is(err, errs.Denied) {
+	if _, err := member.Join(t.Context(), c.addr, token, csr2, third); !errs.Is(err, errs.Denied) {
 		t.Errorf("a used token: %v", err)
 	}
 

@@ -1,4 +1,5 @@
-// Package dnszone derives the cluster's DNS zones from its state.
+// Package dnszone derives the cluster's DNS zones from its state, and serves them: a [Service] joins a [Publisher] to listeners and
+// transfers.
 //
 // The zones are a function of one snapshot, so servers at the same version give the same answers and serial. A machine's own
 // records exist as soon as it claims an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of ready

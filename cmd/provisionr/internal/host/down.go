@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/cluster"
 )
 
 // stopTimeout is how long the servers may take to stop before they are killed.
@@ -104,7 +105,7 @@ func down(ctx context.Context, data string, s render.Streams) error {
 	if err := checkData(data); err != nil {
 		return err
 	}
-	pidFiles := globIn(data, "s*", server.LockFile)
+	pidFiles := globIn(data, "s*", cluster.LockFile)
 	// Stop the parent first, or it would restart its servers.
 	for _, file := range append([]string{filepath.Join(data, pidFile)}, pidFiles...) {
 		if err := stopProcess(ctx, file, data); err != nil {

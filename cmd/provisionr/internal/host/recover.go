@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/cluster"
 )
 
 // repair holds the flags of the commands that work on a server's data directory.
@@ -38,8 +38,8 @@ func (r *repair) log() *slog.Logger {
 }
 
 // withOffline opens the data directory of a stopped server, prints its last change and calls do.
-func (r *repair) withOffline(do func(o *server.Offline) error) error {
-	o, err := server.OpenOffline(r.data, r.log())
+func (r *repair) withOffline(do func(o *cluster.Offline) error) error {
+	o, err := cluster.OpenOffline(r.data, r.log())
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (r *repair) withOffline(do func(o *server.Offline) error) error {
 		at = written.Local().Format("2006-01-02 15:04:05")
 	}
 	r.printf("server %s of cluster %s: its last change is number %d, made %s", o.Name, o.Cluster, index, at)
-	if server.Removed(r.data) {
+	if cluster.Removed(r.data) {
 		r.printf("this server has since been removed from the cluster")
 	}
 	return errors.Join(do(o), o.Close())
@@ -70,7 +70,7 @@ Changes that had not reached this server are lost. The other servers are removed
 and stop if they ever return. Machines and agents are not affected.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return r.withOffline(func(o *server.Offline) error {
+			return r.withOffline(func(o *cluster.Offline) error {
 				others := o.Others()
 				if len(others) == 0 {
 					r.printf("it is the only server of its cluster: there is nothing to recover; start it")
@@ -129,7 +129,7 @@ start. The old servers must stay off, or two clusters would manage the same mach
 			if err := session.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
 				return err
 			}
-			name, err := server.Restore(r.data, identity, file, r.log())
+			name, err := cluster.Restore(r.data, identity, file, r.log())
 			if err != nil {
 				return err
 			}
@@ -163,7 +163,7 @@ If only one server moves, just start it with its new --advertise.`,
 				}
 				hosts[name] = host
 			}
-			return r.withOffline(func(o *server.Offline) error {
+			return r.withOffline(func(o *cluster.Offline) error {
 				missing := slices.DeleteFunc(o.Others(), func(name string) bool { return hosts[name] != "" })
 				if len(missing) > 0 {
 					r.printf("%s: address unchanged", strings.Join(missing, ", "))
@@ -204,7 +204,7 @@ unless you revoke them with "provisionr user revoke-cert" or delete the user fir
 			if ownConfig {
 				out = filepath.Join(r.data, "admin")
 			}
-			by, err := server.ContextOf(r.data)
+			by, err := cluster.ContextOf(r.data)
 			if err != nil {
 				return err
 			}

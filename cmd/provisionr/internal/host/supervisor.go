@@ -15,7 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/cluster"
 )
 
 // restartAfter is the pause before a server that exited is restarted.
@@ -71,7 +71,7 @@ func (s *supervisor) wait() { s.running.Wait() }
 func (s *supervisor) keepRunning(ctx context.Context, c *child) {
 	for {
 		killed, err := s.runOnce(ctx, c)
-		if ctx.Err() != nil || server.Removed(c.data) {
+		if ctx.Err() != nil || cluster.Removed(c.data) {
 			return
 		}
 		if !killed && !c.wasReady.Load() {

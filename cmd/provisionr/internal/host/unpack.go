@@ -10,7 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/backup"
 )
 
 func newOpenBackup(s render.Streams) *cobra.Command {
@@ -29,20 +29,20 @@ the cluster, so delete the directory after the restore.`,
 				return errs.New(errs.NotFound, "cannot read the key file: %w", err).WithHint("give --key the file that age-keygen wrote")
 			}
 			defer key.Close()
-			backup, err := os.Open(args[0])
+			file, err := os.Open(args[0])
 			if err != nil {
 				return errs.New(errs.NotFound, "cannot read the backup: %w", err).WithHint("give a local file; download a backup from S3 first")
 			}
-			defer backup.Close()
-			cluster, taken, err := server.UnpackBackup(backup, key, out)
+			defer file.Close()
+			cluster, taken, err := backup.Unpack(file, key, out)
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Out, "intact backup of cluster %s (%s), taken %s\n", cluster.GetName(), cluster.GetId(), taken.Local().Format(time.DateTime))
 			if out != "" {
-				snapshot := filepath.Join(out, server.BackupSnapshot)
+				snapshot := filepath.Join(out, backup.SnapshotFile)
 				fmt.Fprintf(s.Out, "to roll back a running cluster: provisionr cluster snapshot restore %s\n", snapshot)
-				fmt.Fprintf(s.Out, "to rebuild a lost cluster:      provisionr server restore %s --identity %s\n", snapshot, filepath.Join(out, server.BackupIdentity))
+				fmt.Fprintf(s.Out, "to rebuild a lost cluster:      provisionr server restore %s --identity %s\n", snapshot, filepath.Join(out, backup.IdentityDir))
 			}
 			return nil
 		},

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// admitRetry is how long to wait after a member could not be added to Raft.
+const admitRetry = time.Second
+
+// admission brings the Raft configuration up to the members' records, on the leader. It acts on the current state, not on join events:
+// after a crash between a member's join and its vote, the next leader adds the member. A member that moved gets its new address the
+// same way.
+//
+// It removes no established member: the API's RemoveMember deletes the record first and the vote second, and a record that is missing
+// for another reason must not cost a vote.
+type admission struct {
+	store *state.Store
+	raft  raftMembers
+	log   *slog.Logger
+	// failed has the last error of each member, which is logged once.
+	failed map[string]string
+}
+
+// raftMembers is the part of consensus that admission uses.
+type raftMembers interface {
+	LeaderLoop(ctx context.Context, f func(context.Context) error) error
+	// AddMember does nothing if the member already has this address.
+	AddMember(ctx context.Context, name, raftAddr string) error
+	RemoveMember(ctx context.Context, name string) error
+}
+
+// run admits members whenever this member leads, until ctx ends.
+func (a *admission) run(ctx context.Context) error {
+	return a.raft.LeaderLoop(ctx, func(ctx context.Context) error {
+		a.failed = map[string]string{}
+		for {
+			changed := a.store.Watch(state.TableMembers, state.TableCluster)
+			var again <-chan time.Time
+			if !a.admitAll(ctx, a.store.Read()) {
+				again = time.After(admitRetry)
+			}
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-changed:
+			case <-again:
+			}
+		}
+	})
+}
+
+// admitAll reports whether every member of the snapshot is in Raft. One without the data key has not finished its join.
+func (a *admission) admitAll(ctx context.Context, s *state.Snapshot) (complete bool) {
+	complete = true
+	for m := range s.Members() {
+		name := m.GetMetadata().GetName()
+		if s.SealedKey().GetWrapped()[name] == nil {
+			continue
+		}
+		err := a.raft.AddMember(ctx, name, m.GetRaftAddress())
+		if err == nil && a.store.Read().Member(name) == nil {
+			// It was removed meanwhile.
+			err = a.raft.RemoveMember(ctx, name)
+		}
+		if err == nil {
+			delete(a.failed, name)
+			continue
+		}
+		complete = false
+		if text := err.Error(); a.failed[name] != text && ctx.Err() == nil {
+			a.failed[name] = text
+			a.log.Warn("cannot add member to raft; trying again", "member", name, "error", err)
+		}
+	}
+	return complete
+}

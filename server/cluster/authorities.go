@@ -1,0 +1,95 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// authorityRetry is the pause after a failed change of authorities, for example while a server is down.
+const authorityRetry = 10 * time.Second
+
+// followerLag is how long a healthy follower may take to apply what the leader has.
+const followerLag = time.Second
+
+// authorities looks after the cluster's certificate authorities, on the leader.
+type authorities struct {
+	store   *state.Store
+	ca      *ca.CA
+	members func(context.Context) ([]*provisionrv1.MemberStatus, error)
+	commit  func(context.Context, *raftlogv1.Command) error
+	log     *slog.Logger
+}
+
+// watch returns a channel that is closed when the authorities or the cluster change.
+func (a *authorities) watch() <-chan struct{} {
+	return a.store.Watch(state.TableAuthorities, state.TableCluster)
+}
+
+func (a *authorities) keepSSH(ctx context.Context) error { return a.ca.KeepSSH(ctx, a.watch, a.commit) }
+
+// keep retires old authorities and replaces those that expire soon, while this member leads.
+func (a *authorities) keep(ctx context.Context) error {
+	logged := ""
+	for {
+		changed := a.watch()
+		wait, err := a.change(ctx)
+		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != logged {
+			logged = err.Error()
+			a.log.Warn("cannot rotate the cluster's authorities", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		case <-time.After(wait):
+		}
+	}
+}
+
+// change commits the authority changes that are due and returns the time until the next check. No authority is retired while
+// a server is unreachable: that server may trust no other and would be locked out.
+func (a *authorities) change(ctx context.Context) (wait time.Duration, err error) {
+	commands, retires, next, err := a.ca.Due()
+	if err != nil {
+		return authorityRetry, err
+	}
+	if retires {
+		if away := a.laggingMembers(ctx); len(away) > 0 {
+			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(away, ", "))
+		}
+	}
+	for _, command := range commands {
+		if err := a.commit(ctx, command); err != nil {
+			return authorityRetry, err
+		}
+	}
+	return max(time.Until(next), time.Second), nil
+}
+
+// laggingMembers returns the members that do not answer or may not have the newest authority.
+func (a *authorities) laggingMembers(ctx context.Context) (names []string) {
+	index := a.store.Read().Version().GetIndex()
+	select {
+	case <-ctx.Done():
+	case <-time.After(followerLag):
+	}
+	members, err := a.members(ctx)
+	if err != nil {
+		return []string{"every server"}
+	}
+	for _, m := range members {
+		if m.GetHealth() != state.MemberAlive || m.GetAppliedIndex() < index {
+			names = append(names, nameOf(m))
+		}
+	}
+	return names
+}

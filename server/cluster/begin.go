@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/fsm"
+)
+
+// entry takes a server into a cluster: a new one, or one that it joins.
+type entry struct {
+	config Config
+	id     *identity
+	self   *record
+}
+
+// prepare joins a cluster or prepares a new one, unless this server is already a member. For a new cluster it returns the
+// material that begin must commit.
+func (e entry) prepare(ctx context.Context) (*ca.Material, error) {
+	if e.id.who != nil {
+		return nil, nil
+	}
+	if err := e.removeUnfinished(); err != nil {
+		return nil, err
+	}
+	if e.config.Bootstrap == nil {
+		e.config.Progress("joining the cluster through " + e.config.JoinAddress)
+		return nil, e.join(ctx)
+	}
+	e.config.Progress("beginning a new cluster")
+	material, err := ca.Bootstrap(ca.BootstrapConfig{
+		Cluster: &provisionrv1.Cluster{
+			Id:           strings.ToLower(rand.Text()[:8]),
+			Name:         e.config.Bootstrap.Name,
+			FeatureLevel: fsm.Level,
+			DefaultZone:  "default",
+		},
+		Objects:   e.config.Bootstrap.Objects,
+		Member:    e.self.wanted(),
+		ServerKey: e.id.store.Key().Public(),
+		Hosts:     e.config.Hosts(),
+		Now:       time.Now(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	e.id.cluster = material.ClusterID
+	if err := e.id.store.Put(material.Certificate, material.Roots); err != nil {
+		return nil, err
+	}
+	return material, e.id.markBootstrap()
+}
+
+// removeUnfinished deletes the log of an interrupted bootstrap, which no client has seen. A log without the bootstrap mark belongs to
+// a member that lost its identity, and is left alone.
+func (e entry) removeUnfinished() error {
+	log := raftDir(e.config.DataDir)
+	_, err := os.Stat(log)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && !e.id.bootstrapping() {
+		return errs.New(errs.Conflict, "cannot start: %s holds the log of a cluster, but %s, which identifies that cluster, is missing", log, e.id.file()).
+			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
+	}
+	if err == nil {
+		err = os.RemoveAll(log)
+	}
+	if err != nil {
+		return errs.New(errs.Internal, "cannot remove the log of an unfinished start: %w", err)
+	}
+	return nil
+}
+
+// begin commits the first commands of the cluster and hands out its first credentials.
+func (e entry) begin(ctx context.Context, node *consensus.Node, m *ca.Material) error {
+	var requests []*raftlogv1.Request
+	for _, cmd := range m.Commands {
+		requests = append(requests, &raftlogv1.Request{Caller: e.self.caller(), Command: cmd})
+	}
+	results, err := node.Propose(ctx, requests...)
+	if err != nil {
+		return err
+	}
+	for _, r := range results {
+		if r.Err != nil {
+			return r.Err
+		}
+	}
+	key, err := pki.NewKey()
+	if err != nil {
+		return err
+	}
+	cert, err := m.IssueUser(e.config.Store.Read().User(ca.Admin), key.Public(), pki.MaxUserTTL)
+	if err != nil {
+		return err
+	}
+	keyPEM, err := pki.EncodeKey(key)
+	if err != nil {
+		return err
+	}
+	if err := e.config.Bootstrap.Admin(cert, keyPEM, m.Roots); err != nil {
+		return err
+	}
+	return e.id.saveMembership(memberID{Cluster: m.ClusterID, Name: e.config.Name}, m.Certificate, m.Roots)
+}

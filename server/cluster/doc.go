@@ -1,0 +1,11 @@
+// Package cluster makes a server a member of its cluster and keeps it one: identity, joining, admission, the cluster's keys, and recovery.
+//
+// A [Member] is opened, started and maintained, in that order. [OpenOffline] and [Restore] repair a cluster while the member is stopped.
+// The package owns the lock, identity/ (key, certificate, sealing key, known servers) and raft/ of the data directory.
+//
+// Invariants:
+//   - Writing identity/member.json is the last step of joining or creating a cluster. Only the log of an unfinished creation is deleted.
+//   - Servers trust each other by key, so expiry alone locks none out. A removed server is rejected, stops and does not start again.
+//   - The loops act on the current state, not on events, so that whoever comes next finishes what a crash interrupted.
+//   - The data key is wrapped for exactly the members, and no authority is retired while a server may know no other.
+package cluster

@@ -1,0 +1,109 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/server/seal"
+)
+
+// identity is the content of DATA/identity.
+type identity struct {
+	dir   string
+	store *pki.Store
+	seal  *seal.MemberKey
+	// fingerprint identifies the key of the member's certificates to the other members.
+	fingerprint string
+	// who is nil before the member belongs to a cluster.
+	who *memberID
+	// cluster is the cluster's id. During a bootstrap it is known before who.
+	cluster string
+}
+
+// memberID is the content of DATA/identity/member.json. Writing it is the last step of becoming a member.
+type memberID struct {
+	Cluster string `json:"cluster"`
+	Name    string `json:"name"`
+}
+
+func identityDir(dataDir string) string { return filepath.Join(dataDir, "identity") }
+
+func raftDir(dataDir string) string { return filepath.Join(dataDir, "raft") }
+
+func openIdentity(dir string) (*identity, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, errs.New(errs.Internal, "cannot make the identity directory: %w", err)
+	}
+	store, err := pki.OpenStore(dir)
+	if err != nil {
+		return nil, err
+	}
+	key, err := seal.OpenMemberKey(filepath.Join(dir, "sealing.key"))
+	if err != nil {
+		return nil, err
+	}
+	fingerprint, err := pki.Fingerprint(store.Key().Public())
+	if err != nil {
+		return nil, err
+	}
+	id := &identity{dir: dir, store: store, seal: key, fingerprint: fingerprint}
+	data, err := os.ReadFile(id.file())
+	if err == nil {
+		// A mark left by a crash would let a later bootstrap delete the log.
+		err = id.clearBootstrapMark()
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return id, nil
+	}
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot read this server's identity: %w", err)
+	}
+	id.who = &memberID{}
+	if err := json.Unmarshal(data, id.who); err != nil || id.who.Cluster == "" || id.who.Name == "" {
+		return nil, errs.New(errs.Internal, "cannot read %s: it does not name a cluster and a member", id.file()).
+			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
+	}
+	id.cluster = id.who.Cluster
+	return id, nil
+}
+
+func (i *identity) file() string { return filepath.Join(i.dir, "member.json") }
+
+// bootstrapMark is a file that exists while a cluster is being created.
+func (i *identity) bootstrapMark() string { return filepath.Join(i.dir, "beginning") }
+
+// markBootstrap marks the data written from now on as incomplete, until saveMembership is called.
+func (i *identity) markBootstrap() error { return pki.WriteFile(i.bootstrapMark(), nil) }
+
+func (i *identity) bootstrapping() bool {
+	_, err := os.Stat(i.bootstrapMark())
+	return err == nil
+}
+
+func (i *identity) clearBootstrapMark() error {
+	if err := os.Remove(i.bootstrapMark()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Internal, "cannot finish creating the cluster: %w", err)
+	}
+	return nil
+}
+
+// saveMembership stores the certificate and completes a join or bootstrap.
+func (i *identity) saveMembership(w memberID, chain, roots []byte) error {
+	if err := i.store.Put(chain, roots); err != nil {
+		return err
+	}
+	data, err := json.Marshal(w)
+	if err != nil {
+		return errs.New(errs.Internal, "cannot write this server's identity: %w", err)
+	}
+	if err := pki.WriteFile(i.file(), append(data, '\n')); err != nil {
+		return err
+	}
+	i.who, i.cluster = &w, w.Cluster
+	return i.clearBootstrapMark()
+}

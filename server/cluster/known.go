@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/x509"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// knownFile, in DATA/identity, stores the known servers and revoked keys in snapshot format. After a start no other state is available
+// until there is a leader, and members must recognize each other to elect one.
+const knownFile = "servers"
+
+// leavingGrace is the longest that a removed server stays connected, and leavingCheck how often that is checked.
+const leavingGrace, leavingCheck = 10 * time.Second, 250 * time.Millisecond
+
+// loadServers returns the saved server list, or nil if there is none.
+func (i *identity) loadServers() (*state.Snapshot, error) {
+	data, err := os.ReadFile(filepath.Join(i.dir, knownFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot read the saved server list: %w", err)
+	}
+	known := state.New()
+	if err := known.Restore(bytes.NewReader(data)); err != nil {
+		return nil, errs.New(errs.Internal, "cannot read the saved server list: %w", err)
+	}
+	return known.Read(), nil
+}
+
+// saveServers saves the servers of a snapshot for the next start, if they have changed.
+func (i *identity) saveServers(s *state.Snapshot) error {
+	known := state.New()
+	tx := known.Begin()
+	for m := range s.Members() {
+		tx.Put(m)
+	}
+	for r := range s.Revocations() {
+		tx.Put(r)
+	}
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	known.Publish()
+	var data bytes.Buffer
+	if err := known.Read().Save(&data); err != nil {
+		return err
+	}
+	path := filepath.Join(i.dir, knownFile)
+	if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, data.Bytes()) {
+		return nil
+	}
+	return pki.WriteFile(path, data.Bytes())
+}
+
+// roster knows which servers belong to the cluster, also before the state has caught up.
+type roster struct {
+	store *state.Store
+	// remembered is the server list saved before this start, or nil.
+	remembered *state.Snapshot
+	// servers returns the names of the Raft configuration. It is called only once current is set.
+	servers func() []string
+	// current is set, and caughtUp closed, once the state has caught up with the cluster after the start.
+	current  atomic.Bool
+	caughtUp chan struct{}
+	// leavingSince maps the key fingerprint of a removed server to the start of its grace period.
+	leavingSince sync.Map
+}
+
+// newest returns the newest state that lists the servers, or nil if this member has never had one.
+func (r *roster) newest() *state.Snapshot {
+	if r.current.Load() {
+		return r.store.Read()
+	}
+	return r.remembered
+}
+
+// acceptsExpired reports whether to accept a server whose certificate is outside its validity period. Its name and key must match a
+// known member; until this member has a server list, any server certified by the cluster is accepted.
+func (r *roster) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
+	known := r.newest()
+	if known == nil {
+		return true
+	}
+	m := known.Member(id.Name)
+	return m != nil && (m.GetKeyFingerprint() == "" || m.GetKeyFingerprint() == pki.CertFingerprint(cert))
+}
+
+func (r *roster) revoked(cert *x509.Certificate) bool {
+	known := r.newest()
+	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
+}
+
+// removed reports whether a certificate is that of a server whose removal is complete.
+func (r *roster) removed(cert *x509.Certificate) bool { return r.revoked(cert) && !r.leaving(cert) }
+
+// leaving reports whether a server has just lost its record but is still in the Raft configuration. It must stay connected, because
+// it may be the one that completes the removal. Otherwise a cluster of two would never have a majority again.
+func (r *roster) leaving(cert *x509.Certificate) bool {
+	id, err := pki.FromCert(cert)
+	if err != nil || !r.current.Load() || !r.revoked(cert) || !slices.Contains(r.unrecordedServers(), id.Name) {
+		return false
+	}
+	since, _ := r.leavingSince.LoadOrStore(pki.CertFingerprint(cert), time.Now())
+	return time.Since(since.(time.Time)) < leavingGrace
+}
+
+func (r *roster) unrecordedServers() []string {
+	return slices.DeleteFunc(r.servers(), func(name string) bool { return r.store.Read().Member(name) != nil })
+}
+
+// admits rejects calls from non-members. Only a revoked certificate is denied for good: another may belong to a new member.
+func (r *roster) admits(cert *x509.Certificate) error {
+	id, err := pki.FromCert(cert)
+	if err != nil {
+		return err
+	}
+	if r.removed(cert) {
+		return errs.New(errs.Denied, "server %s was removed from the cluster", id.Name)
+	}
+	// Without any state, accept every server that the cluster certified.
+	if snapshot := r.store.Read(); snapshot.Cluster() != nil && snapshot.Member(id.Name) == nil && !r.leaving(cert) {
+		return errs.New(errs.Unavailable, "server %q is not a member as far as this server knows", id.Name)
+	}
+	return nil
+}

@@ -1,0 +1,232 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/seal"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// oneLog is a log of one member that always leads.
+type oneLog struct {
+	t     *testing.T
+	store *state.Store
+	fsm   *fsm.FSM
+
+	mu    sync.Mutex
+	index uint64
+}
+
+func (l *oneLog) LeaderLoop(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
+
+func (l *oneLog) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
+		Id: id, Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Needs(cmd), Command: cmd,
+	}}})
+	if err != nil {
+		return nil, err
+	}
+	l.index++
+	results := l.fsm.Apply(l.index, entry)
+	if err := l.fsm.Stopped(); err != nil {
+		return nil, err
+	}
+	if results[0].Err != nil {
+		return nil, results[0].Err
+	}
+	return results[0].Version, nil
+}
+
+func (l *oneLog) must(commands ...*raftlogv1.Command) {
+	l.t.Helper()
+	for _, cmd := range commands {
+		if _, err := l.Do(l.t.Context(), nil, rand.Text(), cmd); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+// until waits for the state.
+func (l *oneLog) until(what string, holds func(*state.Snapshot) bool) {
+	l.t.Helper()
+	deadline := time.After(10 * time.Second)
+	for {
+		changed := l.store.Watch()
+		if holds(l.store.Read()) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-deadline:
+			l.t.Fatalf("not in time: %s", what)
+		}
+	}
+}
+
+// newLog begins a cluster at a feature level, and returns the authority of its one member a.
+func newLog(t *testing.T, level uint32) (*oneLog, *ca.CA) {
+	t.Helper()
+	store := state.New()
+	l := &oneLog{t: t, store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
+	sealing, err := seal.NewMemberKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := pki.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := ca.Bootstrap(ca.BootstrapConfig{
+		Cluster: &provisionrv1.Cluster{Name: "test", FeatureLevel: level}, Member: memberAt("a", level, sealing.Public()),
+		ServerKey: key.Public(), Hosts: []string{"127.0.0.1"}, Now: time.Now(),
+		Objects: []*provisionrv1.Object{
+			{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
+				Metadata: &provisionrv1.Metadata{Name: "default"}, Spec: &provisionrv1.ZoneSpec{Domain: "p.internal"},
+			}}},
+			{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
+				Metadata: &provisionrv1.Metadata{Name: "local"},
+				Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: "a"}}},
+			}}},
+			{Kind: &provisionrv1.Object_Network{Network: &provisionrv1.Network{
+				Metadata: &provisionrv1.Metadata{Name: "local"}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Provider: "local", Managed: true},
+			}}},
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.must(m.Commands...)
+	authority, err := ca.New(ca.Config{State: func() ca.Records { return store.Read() }, Member: "a", Key: sealing})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l, authority
+}
+
+func memberAt(name string, level uint32, sealingKey []byte) *provisionrv1.Member {
+	return &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, FeatureLevel: level, SealingKey: sealingKey, RaftAddress: "127.0.0.1:1"}
+}
+
+// TestRollingUpgrade: the feature level rises when the last member is upgraded.
+func TestRollingUpgrade(t *testing.T) {
+	l, _ := newLog(t, state.BaseLevel)
+	l.must(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
+	ctx, cancel := context.WithCancel(t.Context())
+	var loops sync.WaitGroup
+	levels := &leveller{store: l.store, raft: l, caller: &provisionrv1.Caller{Name: "a", Kind: "server"}, log: slog.New(slog.DiscardHandler)}
+	loops.Go(func() { _ = levels.run(ctx) })
+	defer loops.Wait()
+	defer cancel()
+	for _, name := range []string{"a", "b", "c"} {
+		if level := l.store.Read().FeatureLevel(); level != state.BaseLevel {
+			t.Fatalf("before %s is upgraded the cluster is at level %d", name, level)
+		}
+		m := proto.CloneOf(l.store.Read().Member(name))
+		m.FeatureLevel = fsm.Level
+		l.must(putMember(m))
+	}
+	l.until("the cluster is at the new level", func(s *state.Snapshot) bool { return s.FeatureLevel() == fsm.Level })
+}
+
+func TestFuture(t *testing.T) {
+	l, _ := newLog(t, fsm.Level)
+	pool := func(spec *provisionrv1.PoolSpec) *raftlogv1.Command {
+		spec.Os = &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
+		objects := []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: spec})}
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}
+	}
+	present := l.store.Read()
+	after, err := Future(l.store, &provisionrv1.Caller{Name: "ann"}, pool(&provisionrv1.PoolSpec{Size: 2}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if after.Pool("web").GetSpec().GetSize() != 2 || after.Slot("web-2") == nil || after.Version().GetIndex() != present.Version().GetIndex()+1 {
+		t.Errorf("after: %v at %v", after.Pool("web"), after.Version())
+	}
+	if now := l.store.Read(); now.Pool("web") != nil || now.Version().GetIndex() != present.Version().GetIndex() {
+		t.Error("the present has changed")
+	}
+	if _, err := Future(l.store, nil, pool(&provisionrv1.PoolSpec{Size: 2, Network: "none"})); !errs.Is(err, errs.Invalid) {
+		t.Errorf("what cannot be applied: %v", err)
+	}
+	// The copies have not touched each other either.
+	l.must(pool(&provisionrv1.PoolSpec{Size: 1}))
+	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
+		t.Error("the present has changed the copy")
+	}
+	old, _ := newLog(t, state.BaseLevel)
+	if _, err := Future(old.store, nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
+		t.Errorf("a field of level 5 at the base level: %v", err)
+	}
+}
+
+// levels is a Raft that this member leads.
+type levels struct {
+	store  *state.Store
+	refuse int
+	asked  []uint32
+}
+
+func (l *levels) LeaderLoop(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
+
+func (l *levels) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+	level := cmd.GetSetFeatureLevel().GetLevel()
+	l.asked = append(l.asked, level)
+	if l.refuse > 0 {
+		l.refuse--
+		return nil, errors.New("no quorum")
+	}
+	change(l.store, func(tx *state.Tx) { tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level}) })
+	return nil, nil
+}
+
+// The level rises with the last member that is upgraded, and not before.
+func TestLeveller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := state.New()
+		raft := &levels{store: store, refuse: 1}
+		member := func(name string, level uint32) *provisionrv1.Member {
+			m := memberRow(name, name+":1")
+			m.FeatureLevel = level
+			return m
+		}
+		change(store, func(tx *state.Tx) {
+			tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: 1})
+			tx.Put(member("a", 2))
+			tx.Put(member("b", 1))
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() { _ = (&leveller{store: store, raft: raft, log: slog.New(slog.DiscardHandler)}).run(ctx) }()
+		synctest.Wait()
+		if len(raft.asked) > 0 {
+			t.Errorf("raised over a member's head: %v", raft.asked)
+		}
+		change(store, func(tx *state.Tx) { tx.Put(member("b", 3)) })
+		synctest.Wait()
+		time.Sleep(admitRetry)
+		synctest.Wait()
+		if level := store.Read().Cluster().GetFeatureLevel(); level != 2 || !slices.Equal(raft.asked, []uint32{2, 2}) {
+			t.Errorf("level %d after %v", level, raft.asked)
+		}
+	})
+}

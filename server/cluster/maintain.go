@@ -1,0 +1,136 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/ca"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Maintain starts the loops that keep the member and its cluster in order, once the server accepts requests. They end with ctx, and
+// group gets the error that stops the member.
+func (m *Member) Maintain(ctx context.Context, group *errgroup.Group, hooks Hooks) error {
+	c := &m.config
+	renewer, err := ca.NewRenewer(ca.RenewConfig{
+		CA: m.CA, Store: m.id.store, Member: c.Name, Hosts: c.Hosts, Outdated: m.trust.outdated,
+		Changed: func() <-chan struct{} { return c.Store.Watch(state.TableAuthorities) },
+		Logger:  c.Logger.With("part", "ca"),
+	})
+	if err != nil {
+		return err
+	}
+	group.Go(func() error { return renewer.Run(ctx) })
+	group.Go(func() error { return m.keepKnown(ctx) })
+	group.Go(func() error {
+		if err := m.catchUpAndRegister(ctx, hooks.Check); err != nil || ctx.Err() != nil {
+			return err
+		}
+		// Renew first, so that clients get a valid certificate even after a long downtime.
+		renewer.Renew(ctx)
+		if err := hooks.Ready(); err != nil {
+			return err
+		}
+		m.startLoops(ctx, group, hooks)
+		return nil
+	})
+	group.Go(func() error {
+		select {
+		case err := <-m.fatal:
+			return err
+		case <-ctx.Done():
+			return nil
+		}
+	})
+	return nil
+}
+
+// startLoops starts the loops that change the cluster, which need a state that has caught up.
+func (m *Member) startLoops(ctx context.Context, group *errgroup.Group, hooks Hooks) {
+	c, caller := &m.config, m.self.caller()
+	log := c.Logger.With("part", "member")
+	members := &admission{store: c.Store, raft: m.Node, log: log}
+	group.Go(func() error { return members.run(ctx) })
+	levels := &leveller{store: c.Store, raft: m.Node, caller: caller, log: log}
+	group.Go(func() error { return levels.run(ctx) })
+	key := &dataKey{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
+	group.Go(func() error { return key.run(ctx) })
+	roots := &authorities{store: c.Store, ca: m.CA, members: m.Node.Members, commit: m.Commit, log: c.Logger}
+	group.Go(func() error { return m.Node.LeaderLoop(ctx, roots.keepSSH) })
+	group.Go(func() error { return m.Node.LeaderLoop(ctx, roots.keep) })
+	if c.RemoveDeadAfter > 0 {
+		dead := &deadMembers{after: c.RemoveDeadAfter, members: m.Node.Members, caller: caller, hooks: hooks}
+		group.Go(func() error { return m.Node.LeaderLoop(ctx, dead.remove) })
+	}
+}
+
+// catchUpAndRegister waits for the state to catch up, and updates this member's record.
+func (m *Member) catchUpAndRegister(ctx context.Context, check func(*state.Snapshot) error) error {
+	for ctx.Err() == nil {
+		err := m.Node.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+		if err == nil {
+			if !m.known.current.Swap(true) {
+				close(m.known.caughtUp)
+			}
+			if err := check(m.config.Store.Read()); err != nil {
+				return err
+			}
+			if err = m.Register(ctx); m.config.NonVoting && errs.Is(err, errs.Unsupported) {
+				return errs.New(errs.Unsupported, "cannot become a non-voting member: %w", err).WithHint("omit --non-voting until the upgrade of all servers is complete")
+			}
+		}
+		if err == nil {
+			return nil
+		}
+		m.config.Logger.Info("the cluster is not ready; waiting", "err", err)
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// Register commits this member's record, if [Config.Record] has changed it.
+func (m *Member) Register(ctx context.Context) error {
+	present, wanted := m.config.Store.Read().Member(m.config.Name), m.self.wanted()
+	if present == nil {
+		return errs.New(errs.Unavailable, "this member's record has not arrived yet")
+	}
+	if sameMember(present, wanted) {
+		return nil
+	}
+	return m.Commit(ctx, putMember(wanted))
+}
+
+// keepKnown waits for the state to catch up, then keeps the server list on disk current and disconnects removed servers.
+func (m *Member) keepKnown(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-m.known.caughtUp:
+	}
+	for {
+		changed := m.config.Store.Watch(state.TableMembers, state.TableRevocations)
+		snapshot := m.config.Store.Read()
+		if err := errors.Join(m.id.saveServers(snapshot), m.book.update(snapshot)); err != nil {
+			m.config.Logger.Warn("cannot save the server list for the next start", "err", err)
+		}
+		var again <-chan time.Time
+		if len(m.known.unrecordedServers()) > 0 {
+			again = time.After(leavingCheck)
+		}
+		m.listener.Sever()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-again:
+		}
+	}
+}

@@ -1,0 +1,253 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/member"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Offline is a stopped member whose data directory is open for repair.
+type Offline struct {
+	// Name of the member, and id of its cluster.
+	Name, Cluster string
+
+	id   *identity
+	disk *consensus.Disk
+	// release unlocks the data directory.
+	release func()
+}
+
+// OpenOffline locks and loads the data directory of a stopped member.
+func OpenOffline(dir string, logger *slog.Logger) (*Offline, error) {
+	if err := checkIdentity(identityDir(dir)); err != nil {
+		return nil, err
+	}
+	unlock, err := Lock(dir)
+	if err != nil {
+		return nil, err
+	}
+	o := &Offline{release: unlock}
+	if o.id, err = openIdentity(identityDir(dir)); err == nil {
+		o.Name, o.Cluster = o.id.who.Name, o.id.who.Cluster
+		o.disk, err = consensus.OpenDisk(raftDir(dir), logger)
+	}
+	if err != nil {
+		unlock()
+		return nil, err
+	}
+	return o, nil
+}
+
+// checkIdentity fails unless dir holds a member's identity.
+func checkIdentity(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, "member.json")); err != nil {
+		return errs.New(errs.NotFound, "cannot find a server that belongs to a cluster: %w", err).
+			WithHint("name its data directory with --data; a server belongs to a cluster once it has created or joined one")
+	}
+	return nil
+}
+
+// Close unlocks the data directory.
+func (o *Offline) Close() error {
+	err := o.disk.Close()
+	o.release()
+	return err
+}
+
+// Holds returns the index and time of the member's last change. A higher index means more complete data.
+func (o *Offline) Holds() (index uint64, written time.Time) {
+	return o.disk.State().Read().Version().GetIndex(), o.disk.Written()
+}
+
+// Others are the names of the other members.
+func (o *Offline) Others() []string { return othersOf(o.disk.State().Read(), o.Name) }
+
+func othersOf(s *state.Snapshot, self string) []string {
+	var names []string
+	for m := range s.Members() {
+		if name := m.GetMetadata().GetName(); name != self {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Running returns the other members that answer at their recorded address.
+func (o *Offline) Running(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
+	defer cancel()
+	members := o.disk.State().Read()
+	conns, err := member.NewConns(member.ConnsConfig{
+		Address: func(name string) string { return members.Member(name).GetRaftAddress() },
+		TLS: func(name, protocol string) (*tls.Config, error) {
+			return pki.ClientTLS(pki.ClientConfig{
+				Certificate: o.id.store.Certificate, Roots: o.id.store.Roots, Cluster: o.Cluster, Name: name, Protocols: []string{protocol},
+				Late: func(pki.ID, *x509.Certificate) bool { return true },
+			})
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer conns.Close()
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	var running []string
+	for _, name := range o.Others() {
+		group.Go(func() {
+			// A server that presents its certificate is running, even if it no longer admits this member.
+			conn, err := conns.DialRaft(ctx, name, members.Member(name).GetRaftAddress())
+			if err != nil {
+				return
+			}
+			_ = conn.Close()
+			mu.Lock()
+			defer mu.Unlock()
+			running = append(running, name)
+		})
+	}
+	group.Wait()
+	slices.Sort(running)
+	return running, nil
+}
+
+// GoAlone makes this member the cluster's only one, using its local state. The others are removed.
+func (o *Offline) GoAlone() error {
+	return o.recreate(o.disk.State(), fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
+}
+
+// recreate starts a new log from a state, with this member as the only server.
+func (o *Offline) recreate(from *state.Store, message string) error {
+	self := from.Read().Member(o.Name)
+	if self == nil {
+		return errs.New(errs.Conflict, "%s is not a member of the cluster in this data", o.Name)
+	}
+	founded, err := o.disk.Found(self, from, &provisionrv1.Event{Reason: "ClusterRecovered", Message: message, Warning: true})
+	if err != nil {
+		return err
+	}
+	return errors.Join(o.id.saveServers(founded), o.id.clearRemoved())
+}
+
+// Export returns a linearizable snapshot, and the files of the identity that decrypts its secrets: the two inputs of [Restore].
+func (m *Member) Export() (snapshot []byte, identity map[string][]byte, err error) {
+	var saved bytes.Buffer
+	if err := m.Node.SaveSnapshot(&saved); err != nil {
+		return nil, nil, err
+	}
+	// For a few seconds after a restore, a server may lack the data key. Its backup could not be restored.
+	if err := checkCanDecrypt(m.id, m.config.Store.Read()); err != nil {
+		return nil, nil, err
+	}
+	identity = map[string][]byte{}
+	for _, name := range identityFiles {
+		if identity[name], err = os.ReadFile(filepath.Join(m.id.dir, name)); err != nil {
+			return nil, nil, err
+		}
+	}
+	return saved.Bytes(), identity, nil
+}
+
+// Restore recreates a cluster from a snapshot, in a data directory that has none. To decrypt the secrets it needs the identity
+// directory, from, of a server that was a member at the time. It returns that server's name, under which the new one must run.
+func Restore(dir, from string, snapshot io.Reader, logger *slog.Logger) (name string, err error) {
+	saved := state.New()
+	if err := saved.Restore(snapshot); err != nil {
+		return "", errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that `provisionr cluster snapshot save` wrote")
+	}
+	if err := checkIdentity(from); err != nil {
+		return "", err
+	}
+	who, err := openIdentity(from)
+	if err != nil {
+		return "", err
+	}
+	if err := checkCanDecrypt(who, saved.Read()); err != nil {
+		return "", err
+	}
+	undo, err := copyIdentity(from, dir)
+	if err != nil {
+		return "", err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, undo())
+		}
+	}()
+	o, err := OpenOffline(dir, logger)
+	if err != nil {
+		return "", err
+	}
+	message := fmt.Sprintf("server %s recreated the cluster from a snapshot of entry %d; removed: %s", o.Name,
+		saved.Read().Version().GetIndex(), strings.Join(othersOf(saved.Read(), o.Name), ", "))
+	err = o.recreate(saved, message)
+	return o.Name, errors.Join(err, o.Close())
+}
+
+// checkCanDecrypt rejects an identity that cannot decrypt the secrets of a snapshot, and names those that can.
+func checkCanDecrypt(id *identity, saved *state.Snapshot) error {
+	var able []string
+	for m := range saved.Members() {
+		name := m.GetMetadata().GetName()
+		if saved.SealedKey().GetWrapped()[name] == nil {
+			continue
+		}
+		if id.who.Name == name && slices.Equal(m.GetSealingKey(), id.seal.Public()) {
+			return nil
+		}
+		able = append(able, name)
+	}
+	return errs.New(errs.Conflict, "the identity in %s cannot open the snapshot", id.dir).
+		WithHint("give the folder identity from the data directory, or a backup, of one of: %s", strings.Join(able, ", "))
+}
+
+// identityFiles are the files that make up a member's identity.
+var identityFiles = []string{"key.pem", "cert.pem", "roots.pem", "sealing.key", "member.json"}
+
+// copyIdentity copies an identity into a data directory that has no cluster. Undo removes the copy and any log created since.
+func copyIdentity(from, dir string) (undo func() error, err error) {
+	to, log := identityDir(dir), raftDir(dir)
+	if _, err := os.Stat(log); err == nil {
+		return nil, errs.New(errs.Conflict, "%s holds the data of a cluster", dir).
+			WithHint("if the data is intact, use `provisionr server recover`; otherwise move %s away first", log)
+	}
+	if here, err := os.Stat(to); err == nil {
+		if there, err := os.Stat(from); err == nil && os.SameFile(here, there) {
+			return func() error { return os.RemoveAll(log) }, nil
+		}
+		return nil, errs.New(errs.Conflict, "%s holds a server already", dir).WithHint("name a directory that does not exist with --data")
+	}
+	undo = func() error { return errors.Join(os.RemoveAll(log), os.RemoveAll(to)) }
+	if err := os.MkdirAll(to, 0o700); err != nil {
+		return nil, errs.New(errs.Internal, "cannot make the identity directory: %w", err)
+	}
+	// member.json comes last, because it marks the identity as complete.
+	for _, file := range identityFiles {
+		data, err := os.ReadFile(filepath.Join(from, file))
+		if err == nil {
+			err = pki.WriteFile(filepath.Join(to, file), data)
+		}
+		if err != nil {
+			return nil, errors.Join(errs.New(errs.Internal, "cannot copy the identity: %w", err), undo())
+		}
+	}
+	return undo, nil
+}

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm"
+)
+
+// record describes this member to the cluster.
+type record struct {
+	config Config
+	id     *identity
+}
+
+// wanted returns this member's record according to its configuration.
+func (r *record) wanted() *provisionrv1.Member {
+	m := r.config.Record()
+	m.SealingKey, m.KeyFingerprint = r.id.seal.Public(), r.id.fingerprint
+	m.FeatureLevel, m.NonVoting = r.offeredLevel(), r.config.NonVoting
+	m.NameServer = r.config.Store.Read().Member(r.config.Name).GetNameServer()
+	return m
+}
+
+// offeredLevel is the feature level in this member's record. The cluster's level never rises above it.
+func (r *record) offeredLevel() uint32 {
+	if cluster := r.config.Store.Read().Cluster(); cluster != nil && r.config.HoldFeatureLevel {
+		return cluster.GetFeatureLevel()
+	}
+	return fsm.Level
+}
+
+// moved returns this member's record with its new addresses, or nil if it has not moved.
+func (r *record) moved(old *provisionrv1.Member) *provisionrv1.Member {
+	now := r.config.Record()
+	if old == nil || old.GetRaftAddress() == now.GetRaftAddress() {
+		return nil
+	}
+	m := proto.CloneOf(old)
+	m.RaftAddress, m.ApiAddress, m.AgentAddress, m.DnsAddress = now.RaftAddress, now.ApiAddress, now.AgentAddress, now.DnsAddress
+	return m
+}
+
+func (r *record) caller() *provisionrv1.Caller {
+	return &provisionrv1.Caller{Name: r.config.Name, Kind: "server", Role: provisionrv1.Role_ROLE_ADMIN}
+}
+
+// sameMember compares member records, ignoring metadata.
+func sameMember(a, b *provisionrv1.Member) bool {
+	a, b = proto.CloneOf(a), proto.CloneOf(b)
+	a.Metadata, b.Metadata = nil, nil
+	return proto.Equal(a, b)
+}
+
+func putMember(m *provisionrv1.Member) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
+}

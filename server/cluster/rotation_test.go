@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"crypto/rand"
+	mathrand "math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/internal/pki"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/ca"
+)
+
+// newSharedKey is newKeyed with a data key that all members have.
+func newSharedKey(t *testing.T) *keyed {
+	k := newKeyed(t)
+	for _, name := range []string{"b", "c"} {
+		k.commit(k.must(k.cas["a"].Admit(name, k.keys[name].Public())))
+	}
+	return k
+}
+
+func (k *keyed) plan(commands []*raftlogv1.Command, err error) []*raftlogv1.Command {
+	k.t.Helper()
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return commands
+}
+
+// rotateAtOnce makes a new authority and retires the others.
+func (k *keyed) rotateAtOnce() {
+	k.t.Helper()
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
+	due, _, _, err := k.cas["a"].Due()
+	k.commit(k.plan(due, err)...)
+}
+
+// signs checks that the oldest and the newest authority can still be decrypted.
+func (k *keyed) signs() {
+	k.t.Helper()
+	key, err := pki.NewKey()
+	if err == nil {
+		_, err = k.cas["a"].IssueServer("a", key.Public(), nil)
+	}
+	if err == nil {
+		_, err = k.cas["a"].IssueUser(k.store.Read().User(ca.Admin), key.Public(), time.Hour)
+	}
+	if err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
+	for seed := range uint64(30) {
+		k, random := newSharedKey(t), mathrand.New(mathrand.NewPCG(seed, 0))
+		// Each plan is committed in order, until one of its commands is refused.
+		var plans [3][]*raftlogv1.Command
+		for range 40 {
+			switch plan := &plans[random.IntN(len(plans))]; {
+			case len(*plan) > 0:
+				_, err := k.Do(t.Context(), nil, rand.Text(), (*plan)[0])
+				if *plan = (*plan)[1:]; err != nil {
+					*plan = nil
+				}
+				k.signs()
+			case random.IntN(4) == 0:
+				*plan = k.plan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))
+			default:
+				*plan = k.plan(k.cas["b"].Evict([]string{"", "c"}[random.IntN(2)]))
+			}
+		}
+	}
+}
+
+func TestLateResealDoesNotTrustARetiredAuthorityAgain(t *testing.T) {
+	k := newSharedKey(t)
+	late := k.plan(k.cas["a"].Evict("c"))
+	k.rotateAtOnce()
+	k.commit(late[:len(late)-1]...)
+	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
+		t.Errorf("%d authorities are trusted", len(trusted))
+	}
+}
+
+func TestFullRingOfDataKeysIsRepaired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newSharedKey(t)
+		for range 7 {
+			k.commit(k.plan(k.cas["a"].Evict("c"))[0])
+			k.commit(k.must(k.cas["a"].Admit("c", k.keys["c"].Public())))
+		}
+		known := k.store.Read().SealedKey().GetNewest()
+		k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
+		k.run()
+		k.after(time.Minute)
+		k.opens("a", "b")
+		if oldest := k.store.Read().SealedKey().GetOldest(); oldest <= known {
+			t.Errorf("data key %d, which the removed server knows, is still in use", oldest)
+		}
+	})
+}
+
+// The first release could lose an authority's key in overlapping rotations.
+func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
+	k := newSharedKey(t)
+	lost := slices.Collect(k.store.Read().Authorities())[0]
+	k.commit(k.plan(k.cas["a"].Evict(""))...)
+	tx := k.store.Begin()
+	tx.Put(proto.CloneOf(lost))
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	k.store.Publish()
+	k.commit(k.plan(k.cas["a"].Evict("c"))...)
+	k.rotateAtOnce()
+	k.signs()
+}
+
+func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
+	k := newSharedKey(t)
+	for range 70 {
+		k.rotateAtOnce()
+	}
+	k.signs()
+}
+
+func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
+	k := newSharedKey(t)
+	k.commit(k.must(k.cas["a"].EnsureSSHAuthority()))
+	first := k.plan(k.cas["a"].RotateSSH(time.Now()))[0]
+	k.commit(first)
+	k.commit(k.plan(k.cas["a"].RotateSSH(time.Now()))...)
+	if got := k.store.Read().Authority(first.GetPutAuthority().GetAuthority().GetId()).GetState(); got != ca.Retired {
+		t.Errorf("the key of the first attempt is %s", got)
+	}
+	if due, _, _, err := k.cas["a"].Due(); err != nil || len(due) != 1 {
+		t.Errorf("want one key to retire, got %d, %v", len(due), err)
+	}
+}
+
+func TestUrgentRotationShortensEarlierOnes(t *testing.T) {
+	k := newSharedKey(t)
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(30 * 24 * time.Hour)))...)
+	k.rotateAtOnce()
+	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
+		t.Errorf("%d authorities are trusted", len(trusted))
+	}
+}
+
+func TestManyAuthoritiesFitIntoUserData(t *testing.T) {
+	k := newSharedKey(t)
+	first := k.cas["a"].Pins()[0]
+	for range 12 {
+		k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))...)
+	}
+	if pins := k.cas["a"].Pins(); len(pins) != cloudinit.MaxPins || !slices.Contains(pins, first) {
+		t.Errorf("got %q, want %d pins with that of the servers' authority %s", pins, cloudinit.MaxPins, first)
+	}
+}
+
+func TestInterruptedRotationStillRetiresTheOldAuthority(t *testing.T) {
+	k := newSharedKey(t)
+	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))[0])
+	due, _, _, err := k.cas["a"].Due()
+	k.commit(k.plan(due, err)...)
+	for _, a := range k.cas["a"].Authorities() {
+		if a.GetSigns() == (a.GetUntil() != nil) {
+			t.Errorf("signs: %t, until %v", a.GetSigns(), a.GetUntil())
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/member"
+)
+
+const (
+	// strayCheck is how often a member checks that it has a leader.
+	strayCheck = time.Second
+	// strayTimeout bounds one round of calls to the other members.
+	strayTimeout = 3 * time.Second
+)
+
+// ErrRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
+var ErrRemoved = errors.New("this server was removed from the cluster")
+
+// removedMark is the file of DATA/identity that keeps a removed server from starting again.
+const removedMark = "removed"
+
+func (i *identity) markRemoved() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
+
+// clearRemoved lets a removed server start again, after it has recreated the cluster.
+func (i *identity) clearRemoved() error {
+	if err := os.Remove(filepath.Join(i.dir, removedMark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Internal, "cannot clear the server's removal mark: %w", err)
+	}
+	return nil
+}
+
+// Removed reports whether the server of a data directory was removed from its cluster: it does not start any more.
+func Removed(dataDir string) bool {
+	_, err := os.Stat(filepath.Join(identityDir(dataDir), removedMark))
+	return err == nil
+}
+
+// strayWatch notices that this member has moved or was removed.
+type strayWatch struct {
+	config Config
+	id     *identity
+	self   *record
+	known  *roster
+	node   *consensus.Node
+	conns  *member.Conns
+}
+
+// run stops this member once it is removed, so that it does not serve stale DNS and API answers. A member without a leader
+// asks the others: the leader may be contacting its old address, or not contacting it at all.
+func (s *strayWatch) run(ctx context.Context) error {
+	tick := time.NewTicker(strayCheck)
+	defer tick.Stop()
+	for {
+		alone := s.node.Leader() == ""
+		// The vote is removed after the record, and that change may still need this member's vote.
+		removed := s.known.current.Load() && s.config.Store.Read().Member(s.config.Name) == nil && (alone || !slices.Contains(s.node.Servers(), s.config.Name))
+		if !removed && alone {
+			removed = s.askOthers(ctx)
+		}
+		if removed && ctx.Err() == nil {
+			s.config.Logger.Warn("this server was removed from the cluster and stops", "member", s.config.Name)
+			s.config.Progress("this server was removed from the cluster: it stops. To rejoin, remove " + s.config.DataDir + " first")
+			return errors.Join(ErrRemoved, s.id.markRemoved())
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// askOthers announces this member's address to all known members. It reports whether this member was removed: at least one denies it
+// and none accepts it.
+func (s *strayWatch) askOthers(ctx context.Context) (removed bool) {
+	known := s.known.newest()
+	if known == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
+	defer cancel()
+	self := s.self.moved(known.Member(s.config.Name))
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	accepted := false
+	for m := range known.Members() {
+		name := m.GetMetadata().GetName()
+		if name == s.config.Name {
+			continue
+		}
+		group.Go(func() {
+			err := s.announce(ctx, name, self)
+			mu.Lock()
+			defer mu.Unlock()
+			accepted = accepted || err == nil
+			removed = removed || errs.Is(err, errs.Denied)
+		})
+	}
+	group.Wait()
+	return removed && !accepted
+}
+
+// announce checks that another member accepts this one. If that member leads and self is not nil, it also proposes self as this
+// member's record.
+func (s *strayWatch) announce(ctx context.Context, to string, self *provisionrv1.Member) error {
+	conn, err := s.conns.Conn(ctx, to)
+	if err != nil {
+		return err
+	}
+	client := memberv1.NewMemberServiceClient(conn)
+	status, err := client.Status(ctx, &memberv1.StatusRequest{})
+	if err != nil || self == nil || !status.GetLeader() {
+		return errs.FromRPC(err)
+	}
+	put := &raftlogv1.Request{
+		Id: rand.Text(), Time: timestamppb.Now(), Caller: s.self.caller(),
+		Command: putMember(self),
+	}
+	put.FeatureLevel = fsm.Needs(put.Command)
+	_, err = client.Propose(ctx, &memberv1.ProposeRequest{Requests: []*raftlogv1.Request{put}})
+	return errs.FromRPC(err)
+}

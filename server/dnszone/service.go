@@ -1,0 +1,215 @@
+package dnszone
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/provisionr/provisionr/dnsserver"
+	"github.com/provisionr/provisionr/dnsserver/dnssec"
+	"github.com/provisionr/provisionr/dnsserver/transfer"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// cookieCheck is how often the DNS cookie secrets are refreshed. They change once a day.
+const cookieCheck = time.Minute
+
+// catchUp is how long DNS waits for this member's state to catch up. After that, stale answers are better than none.
+const catchUp = 10 * time.Second
+
+// Keys are the DNSSEC and transfer keys of zones.
+type Keys interface {
+	Signing
+	Policy(origin string) transfer.Policy
+}
+
+// ServiceConfig of a Service. All fields without a default are required.
+type ServiceConfig struct {
+	// Name identifies this server in answers.
+	Name string
+	Port uint16
+	// RateLimit is that of [dnsserver.Config]. Machines and secondaries are exempt.
+	RateLimit int
+	State     *state.Store
+	// CaughtUp is closed once State has caught up with the cluster.
+	CaughtUp <-chan struct{}
+	Keys     Keys
+	// Online signs answers as they are asked for. The caller gives it its keys.
+	Online *dnssec.Online
+	// CookieSecrets returns the secrets of DNS cookies at a time.
+	CookieSecrets func(time.Time) ([2][16]byte, error)
+	// Divert receives each version of the zones in place of the DNS port. Default: they are served.
+	Divert func(*zone.Set)
+	Logger *slog.Logger
+}
+
+// Service serves the zones, signs them and transfers them to secondaries. Listeners are added as networks appear.
+type Service struct {
+	config    ServiceConfig
+	publisher *Publisher
+	transfers *transfer.Server
+	known     sources
+	history   queryHistory
+	cookies   atomic.Pointer[[2][16]byte]
+	// set holds the zones being served.
+	set atomic.Pointer[zone.Set]
+
+	mu        sync.Mutex
+	listeners []*dnsserver.Server
+}
+
+// NewService returns a service without listeners.
+func NewService(c ServiceConfig) (r *Service, err error) {
+	r = &Service{config: c}
+	r.cookies.Store(&[2][16]byte{})
+	if r.transfers, err = transfer.New(transfer.Config{Set: r.set.Load, Policy: c.Keys.Policy, Online: c.Online.Answer, Logger: c.Logger}); err != nil {
+		return nil, err
+	}
+	r.publisher, err = NewPublisher(PublisherConfig{
+		State: c.State, Answers: r, Logger: c.Logger, Zones: Config{Signing: c.Keys}, Delta: r.transfers.Delta,
+	})
+	return r, err
+}
+
+// Run keeps the zones current and transfers them until ctx ends.
+func (r *Service) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(r.publisher.Run), r.notifyLate, r.keepCookies} {
+		group.Go(func() error { return run(ctx) })
+	}
+	group.Go(func() error { return r.history.sample(ctx, r.queries) })
+	group.Go(func() error { return r.known.watch(ctx, r.config.State) })
+	return group.Wait()
+}
+
+// Listen serves DNS on further addresses, in group, until ctx ends.
+func (r *Service) Listen(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
+	config := r.config
+	if config.Divert != nil {
+		return nil
+	}
+	var addresses []netip.AddrPort
+	for _, host := range hosts {
+		addresses = append(addresses, netip.AddrPortFrom(host, config.Port))
+	}
+	l, err := dnsserver.New(dnsserver.Config{
+		Addrs: addresses, ID: config.Name, RateLimit: config.RateLimit, Known: r.known.has,
+		Cookies: func() [2][16]byte { return *r.cookies.Load() },
+		Special: r.transfers.Special, Online: config.Online.Answer, Logger: config.Logger,
+	})
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l.Use(r.set.Load())
+	r.listeners = append(r.listeners, l)
+	group.Go(func() error {
+		defer r.removeListener(l)
+		return l.Run(ctx)
+	})
+	return nil
+}
+
+// Stats returns the counters of each listener.
+func (r *Service) Stats() (all []dnsserver.Stats) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, l := range r.listeners {
+		all = append(all, l.Stats())
+	}
+	return all
+}
+
+func (r *Service) removeListener(l *dnsserver.Server) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.listeners = slices.DeleteFunc(r.listeners, func(have *dnsserver.Server) bool { return have == l })
+}
+
+// Set starts serving the zones, then notifies the secondaries unless they may have newer data.
+func (r *Service) Set(zones []*zone.Zone) error {
+	set, err := zone.NewSet(zones)
+	if err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.set.Store(set)
+	if serve := r.config.Divert; serve != nil {
+		serve(set)
+	}
+	for _, l := range r.listeners {
+		l.Use(set)
+	}
+	select {
+	case <-r.config.CaughtUp:
+		r.notify(zones)
+	default:
+	}
+	return nil
+}
+
+func (r *Service) notify(zones []*zone.Zone) {
+	origins := make([]string, len(zones))
+	for i, z := range zones {
+		origins[i] = z.Origin()
+	}
+	r.transfers.Notify(origins...)
+}
+
+// afterCatchUp delays run until the state has caught up, or for catchUp at most.
+func (r *Service) afterCatchUp(run func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.config.CaughtUp:
+		case <-time.After(catchUp):
+		}
+		return run(ctx)
+	}
+}
+
+// notifyLate notifies the secondaries of zone versions served before the state caught up.
+func (r *Service) notifyLate(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+	case <-r.config.CaughtUp:
+		if set := r.set.Load(); set != nil {
+			r.notify(set.Zones())
+		}
+	}
+	return nil
+}
+
+// keepCookies refreshes the DNS cookie secrets, which every member derives from the cluster's keys once it has them.
+func (r *Service) keepCookies(ctx context.Context) error {
+	for {
+		changed := r.config.State.Watch(state.TableCluster)
+		if secrets, err := r.config.CookieSecrets(time.Now()); err == nil {
+			r.cookies.Store(&secrets)
+		} else {
+			r.config.Logger.Debug("no dns cookies yet", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-time.After(cookieCheck):
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Second): // Every change of a name also changes that table, so limit the rate.
+		}
+	}
+}

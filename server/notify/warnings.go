@@ -1,0 +1,127 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// expiryNotice is how long before its expiry a credential causes warnings. A server renews its certificate 15 days before
+	// it expires, so a warning about one means that renewal has been failing for days.
+	expiryNotice = 10 * 24 * time.Hour
+	// warningInterval is how often the leader looks for problems, and warningRepeat how often it repeats a warning.
+	warningInterval, warningRepeat = 5 * time.Minute, 24 * time.Hour
+	// maxTokenWarnings bounds the tokens that are warned about at a time.
+	maxTokenWarnings = 20
+)
+
+// warning is a problem that needs an operator. The message must stay the same while the problem lasts, because it is used to
+// suppress repetitions.
+type warning struct{ reason, message string }
+
+// Warner tells operators what concerns the cluster as a whole. All fields are required, but Targets may be empty.
+type Warner struct {
+	Store   *state.Store
+	Targets []Target
+	// Authorities returns the trusted authorities, and Members the status of every server.
+	Authorities func() []*provisionrv1.AuthorityStatus
+	Members     func(context.Context) ([]*provisionrv1.MemberStatus, error)
+	// Commit applies a command.
+	Commit func(ctx context.Context, command *raftlogv1.Command) error
+	Logger *slog.Logger
+}
+
+// Run reports expiring credentials and unhealthy servers until ctx ends. Only the leader may call it.
+func (w *Warner) Run(ctx context.Context) error {
+	tick := time.NewTicker(warningInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+		warnings := expiryWarnings(w.Store.Read(), w.Authorities(), time.Now())
+		if members, err := w.Members(ctx); err == nil {
+			warnings = append(warnings, memberWarnings(members, time.Now())...)
+		}
+		for _, found := range warnings {
+			w.Raise(ctx, found.reason, found.message)
+		}
+	}
+}
+
+func expiresSoon(expiry *timestamppb.Timestamp, now time.Time) bool {
+	return expiry != nil && expiry.AsTime().After(now) && expiry.AsTime().Sub(now) < expiryNotice
+}
+
+func dateOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.DateOnly) }
+
+func expiryWarnings(s *state.Snapshot, authorities []*provisionrv1.AuthorityStatus, now time.Time) (all []warning) {
+	for t := range s.Tokens() {
+		// A token that was created with a short life is meant to expire.
+		shortLived := expiresSoon(t.GetExpires(), t.GetMetadata().GetCreated().AsTime())
+		if expiresSoon(t.GetExpires(), now) && !shortLived && len(all) < maxTokenWarnings {
+			all = append(all, warning{"TokenExpiring", fmt.Sprintf("token %s of user %s expires on %s; replace it with `provisionr token create`",
+				t.GetMetadata().GetName(), t.GetUser(), dateOf(t.GetExpires()))})
+		}
+	}
+	for _, a := range authorities {
+		if a.GetPurpose() == "tls" && expiresSoon(a.GetUntil(), now) {
+			all = append(all, warning{"AuthorityExpiring", fmt.Sprintf(
+				"user certificates of authority %.16s stop working on %s; replace them with `provisionr user issue-cert`", a.GetId(), dateOf(a.GetUntil()))})
+		}
+	}
+	return all
+}
+
+func memberWarnings(members []*provisionrv1.MemberStatus, now time.Time) (all []warning) {
+	for _, m := range members {
+		name := m.GetMember().GetMetadata().GetName()
+		if expiry := m.GetCertificateExpires(); expiresSoon(expiry, now) {
+			all = append(all, warning{"CertificateExpiring",
+				fmt.Sprintf("server %s has not renewed its certificate, which expires on %s; its log has the cause", name, dateOf(expiry))})
+		}
+		if m.GetBackupError() != "" {
+			all = append(all, warning{"BackupFailing", "backups of server " + name + " fail; `provisionr cluster members` shows the cause"})
+		}
+		if m.GetAuditError() != "" {
+			all = append(all, warning{"AuditFailing", "server " + name + " cannot write its audit trail; `provisionr cluster members` shows the cause"})
+		}
+	}
+	return all
+}
+
+// Raise records a warning event and notifies the configured targets, unless any leader did so within warningRepeat.
+func (w *Warner) Raise(ctx context.Context, reason, message string) {
+	for e := range w.Store.Read().Events(0) {
+		if e.GetReason() == reason && e.GetMessage() == message && time.Since(e.GetTime().AsTime()) < warningRepeat {
+			return
+		}
+	}
+	w.Logger.Warn("the cluster needs attention", "reason", reason, "message", message)
+	err := w.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
+		Event: &provisionrv1.Event{Reason: reason, Message: message, Warning: true},
+	}}})
+	if err == nil {
+		err = w.Tell(ctx, reason, message)
+	}
+	if err != nil && ctx.Err() == nil {
+		w.Logger.Warn("cannot deliver a warning", "reason", reason, "err", err)
+	}
+}
+
+// Tell sends a message to every target.
+func (w *Warner) Tell(ctx context.Context, subject, text string) error {
+	name := cmp.Or(w.Store.Read().Cluster().GetName(), "provisionr")
+	return Broadcast(ctx, w.Targets, Notice{Cluster: name, Subject: subject, Message: text})
+}

@@ -1,0 +1,64 @@
+package notify
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// stallingTarget never answers its first notice.
+type stallingTarget struct{ calls int }
+
+func (*stallingTarget) String() string { return "stalling" }
+
+func (s *stallingTarget) Send(ctx context.Context, _ Notice) error {
+	if s.calls++; s.calls == 1 {
+		<-ctx.Done()
+	}
+	return ctx.Err()
+}
+
+func TestStalledNotificationIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		w := &Warner{Store: state.New(), Targets: []Target{&stallingTarget{}}}
+		if err := w.Tell(ctx, "BackupFailing", "backups fail"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestWhatIsWarnedAbout(t *testing.T) {
+	now, store := time.Now(), state.New()
+	inDays := func(n int) *timestamppb.Timestamp { return timestamppb.New(now.AddDate(0, 0, n)) }
+	tx := store.Begin()
+	for name, life := range map[string][2]int{"due": {-85, 5}, "fresh": {-5, 85}, "short": {-1, 1}, "expired": {-91, -1}} {
+		tx.Put(&provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: name, Created: inDays(life[0])}, Expires: inDays(life[1])})
+	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	server := func(name string) *provisionrv1.Member {
+		return &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}}
+	}
+	got := slices.Concat(
+		expiryWarnings(store.Read(), []*provisionrv1.AuthorityStatus{{Id: "old", Purpose: "tls", Until: inDays(5)}, {Id: "new", Purpose: "tls"}}, now),
+		memberWarnings([]*provisionrv1.MemberStatus{
+			{Member: server("a"), CertificateExpires: inDays(5)},
+			{Member: server("b"), CertificateExpires: inDays(15), BackupError: "denied"},
+		}, now))
+	want := []string{"token due", "authority old", "server a has not renewed", "backups of server b"}
+	if !slices.EqualFunc(got, want, func(w warning, part string) bool { return strings.Contains(w.message, part) }) {
+		t.Errorf("warnings %q, want %q", got, want)
+	}
+}
