@@ -23,15 +23,15 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// cluster is a real server whose machines are simulated, with the real agent in each.
-type cluster struct {
+// testCluster is a real server whose machines are simulated, with the real agent in each.
+type testCluster struct {
 	t         *testing.T
 	members   provisionrv1.ClusterServiceClient
 	manifests provisionrv1.ManifestServiceClient
 	pools     provisionrv1.PoolServiceClient
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T) *testCluster {
 	agents := t.TempDir()
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
 		if err := os.WriteFile(filepath.Join(agents, name), []byte(name), 0o755); err != nil {
@@ -61,7 +61,7 @@ func startCluster(t *testing.T) *cluster {
 		t.Fatalf("the server ended: %v", err)
 	}
 	conn := dialAdmin(t, c.Ports.API, <-admin)
-	return &cluster{t, provisionrv1.NewClusterServiceClient(conn), provisionrv1.NewManifestServiceClient(conn), provisionrv1.NewPoolServiceClient(conn)}
+	return &testCluster{t, provisionrv1.NewClusterServiceClient(conn), provisionrv1.NewManifestServiceClient(conn), provisionrv1.NewPoolServiceClient(conn)}
 }
 
 func dialAdmin(t *testing.T, port uint16, c server.Credentials) *grpc.ClientConn {
@@ -89,7 +89,7 @@ func dialAdmin(t *testing.T, port uint16, c server.Credentials) *grpc.ClientConn
 }
 
 // apply applies a manifest.
-func (c *cluster) apply(manifest string) {
+func (c *testCluster) apply(manifest string) {
 	c.t.Helper()
 	objects, err := spec.Parse("test.yaml", []byte(manifest))
 	if err != nil {
@@ -101,7 +101,7 @@ func (c *cluster) apply(manifest string) {
 }
 
 // until long-polls the pools until all are in the state, and passes each version of each pool to seen.
-func (c *cluster) until(state string, seen func(*provisionrv1.Pool)) {
+func (c *testCluster) until(state string, seen func(*provisionrv1.Pool)) {
 	c.t.Helper()
 	poll := &provisionrv1.ListPoolsRequest{Wait: durationpb.New(time.Second)}
 	for deadline := time.Now().Add(3 * time.Minute); ; {
