@@ -87,11 +87,12 @@ const secretValue = "correct horse battery staple"
 
 func TestAssumptions(t *testing.T) {
 	t.Parallel()
-	startDev(t, "10.214.12.0/24", 18243).assumptions(t, "10.214.12.1")
+	startDev(t).assumptions(t)
 }
 
 // assumptions has machines with everything, proven; then takes one thing after the other away.
-func (d *dev) assumptions(t *testing.T, gateway string) {
+func (d *dev) assumptions(t *testing.T) {
+	gateway := d.subnet.Gateway()
 	sums := serveDownloads(t, gateway)
 	value := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(value, []byte(secretValue), 0o600); err != nil {

@@ -56,7 +56,7 @@ spec: {role: operator}
 // TestBadInput is what strangers, guests and broken clients try at one server.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	d := startServers(t, "", 1, 18400)
+	d := startServers(t, "", 1)
 	d.pv("apply", "--yes", "--no-wait", "-f", d.manifest(lone))
 	// Every secret that the server is shown; none may be in its log.
 	var secrets []string

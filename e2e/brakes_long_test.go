@@ -34,7 +34,7 @@ spec:
 
 func TestBrakes(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.17.0/24", 25170)
+	d := startDev(t)
 	prints := func(want string, args ...string) {
 		t.Helper()
 		d.eventually(strings.Join(args, " ")+" prints "+want, 2*time.Minute, func() error {
@@ -93,7 +93,7 @@ func TestBrakes(t *testing.T) {
 // Two machines are each other's only witness, so a first wave with other rules looks like a failure to both.
 func TestRulesAndVpnChangeInWaves(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.18.0/24", 25180)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(`{apiVersion: provisionr/v1, kind: Vpn, metadata: {name: mesh}, spec: {cidr: 10.98.0.0/24}}`), "--yes")
 	for _, fields := range []string{
 		`firewall: {rules: [{name: own, ports: ["80"], from: [self]}]}`,

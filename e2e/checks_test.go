@@ -49,7 +49,7 @@ rm -f /var/lib/provisionr-agent/upgrades`
 // TestChecks has a pool say what healthy means, and its machines upgrade by themselves, one after the other.
 func TestChecks(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.17.0/24", 18900)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(checked), "--yes", "--no-wait")
 	status := func(what, state, message string) {
 		t.Helper()

@@ -39,10 +39,10 @@ func (d *dev) dns(n int) string     { return "127.0.0.1:" + strconv.Itoa(d.dnsPo
 func (d *dev) dnsPort(n int) int    { return d.port + 50 + 1000*(n-1) }
 
 // startServers starts a cluster that boots no machines.
-func startServers(t *testing.T, disk string, servers, port int) *dev {
+func startServers(t *testing.T, disk string, servers int) *dev {
 	t.Helper()
 	flags := doctest.Args(t, "getting-started.md: dev --servers", "3", strconv.Itoa(servers))[1:]
-	return startDevOn(t, disk, "10.222.1.0/24", port, append(flags, "--no-local", "--dns-port", strconv.Itoa(port+50))...)
+	return startDevOn(t, disk, append(flags, "--no-local")...)
 }
 
 // context is the first administrator's, as the server wrote it.

@@ -31,7 +31,7 @@ const (
 // TestCluster is the life of three servers: writes through all, the death of each, and a restore.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	d := startServers(t, "", 3, 18100)
+	d := startServers(t, "", 3)
 	c := &servers{dev: d}
 	for n := 1; n <= 3; n++ {
 		c.conns = append(c.conns, d.dial(d.api(n), d.admin()))

@@ -20,9 +20,9 @@ import (
 // another project of console/playwright.config.ts.
 func TestConsole(t *testing.T) {
 	t.Parallel()
-	const api = "127.0.0.1:23900"
 	issuer := issuertest.Start(t)
-	d := startDev(t, "10.214.119.0/24", 23900, "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
+	d := startDev(t, "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
+	api := d.api(1)
 	npm := func(t *testing.T, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "npm", append([]string{"--no-update-notifier"}, args...)...)

@@ -49,7 +49,7 @@ spec: {size: 0, zone: %s, network: %s, provider: nobody, os: {distribution: debi
 // command succeeded.
 func TestCrash(t *testing.T) {
 	t.Parallel()
-	d := startServers(t, "", 1, 18500)
+	d := startServers(t, "", 1)
 	d.pv("apply", "--yes", "-f", d.write("provider.yaml", `
 apiVersion: provisionr/v1
 kind: Provider

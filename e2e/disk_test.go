@@ -65,7 +65,7 @@ spec: {role: viewer}
 func TestDisk(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t)
-	d := startServers(t, disk, 1, 18200)
+	d := startServers(t, disk, 1)
 	write := func(name string) (int, string) {
 		return d.code("apply", "--yes", "-f", d.manifest(strings.ReplaceAll(user, "%NAME%", name)))
 	}
@@ -126,7 +126,7 @@ func TestDiskOfLeader(t *testing.T) {
 		}
 	})
 	t.Cleanup(unmount)
-	c := &servers{dev: startServers(t, parent, 3, 18300)}
+	c := &servers{dev: startServers(t, parent, 3)}
 	// Removing the data would end at the mount.
 	t.Cleanup(unmount)
 	for n := 1; n <= 3; n++ {

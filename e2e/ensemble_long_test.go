@@ -23,7 +23,7 @@ func TestEnsembleLong(t *testing.T) {
 	for _, name := range []string{agentProgram, "provisionr-wireguard-" + runtime.GOARCH} {
 		copyProgram(t, filepath.Join(agents, name), name, "")
 	}
-	d := startDev(t, "10.214.16.0/24", 18800, "--servers", "3", "--agent-dir", agents)
+	d := startDev(t, "--servers", "3", "--agent-dir", agents)
 	control := &servers{dev: d}
 	for n := 1; n <= 3; n++ {
 		control.conns = append(control.conns, d.dial(d.api(n), d.admin()))
@@ -154,7 +154,7 @@ func copyProgram(t *testing.T, to, name, end string) string {
 // TestEnsembleFails gives an ensemble a configuration with which no server starts: one machine tries it, and each way out mends it.
 func TestEnsembleFails(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.19.0/24", 19243)
+	d := startDev(t)
 	good := zookeeper(t)
 	bad := strings.Replace(good, "tickTime=2000", "tickTime=soon", 1)
 	bad = strings.Replace(bad, "  rollout:\n", "  rollout:\n    deadline: 45s\n", 1)

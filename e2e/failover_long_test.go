@@ -14,7 +14,7 @@ import (
 // TestClientOutlivesItsServer kills the server that the Go client uses. Its watch must resume with what was deleted meanwhile.
 func TestClientOutlivesItsServer(t *testing.T) {
 	t.Parallel()
-	c := &servers{dev: startServers(t, "", 3, 24400)}
+	c := &servers{dev: startServers(t, "", 3)}
 	c.conns = append(c.conns, c.dial(c.api(1), c.admin()))
 	c.allVote()
 	api, err := apiclient.New(apiclient.Config{Servers: []string{c.api(1), c.api(2), c.api(3)}, CA: read(t, c.context().CAFile), Certificate: c.admin()})

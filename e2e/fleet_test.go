@@ -39,7 +39,7 @@ func TestFleet(t *testing.T) {
 		fmt.Fprint(w, `{"waiting": 4}`)
 	}))
 	defer queue.Close()
-	d := startDev(t, "10.214.81.0/24", 26100)
+	d := startDev(t)
 	apply := func(ttl string) string {
 		return d.pv("apply", "-f", d.manifest(fmt.Sprintf(runners, ttl, queue.URL)), "--yes", "--no-wait")
 	}

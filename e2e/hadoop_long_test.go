@@ -19,7 +19,7 @@ const (
 
 // TestHadoopLife takes a master and three workers through everything that docs/hadoop.md describes. A file of 300 MB must survive it.
 func TestHadoopLife(t *testing.T) {
-	h := startHadoop(t, "10.214.91", 27200, "--servers", "3")
+	h := startHadoop(t, "--servers", "3")
 	h.edit("maxUnavailable: 1", "maxUnavailable: 1, silentAfter: 40s")
 	h.apply()
 	h.allProven()

@@ -28,7 +28,6 @@ const (
 // hadoop is a cluster that runs examples/hadoop.yaml.
 type hadoop struct {
 	*dev
-	gateway string
 	// text is the manifest, and url the address of its tarball.
 	text, url string
 }
@@ -36,7 +35,7 @@ type hadoop struct {
 // TestHadoop runs a job on the smallest cluster. TestHadoopLife has everything that happens to a cluster afterwards. It is not
 // parallel, because starting JVMs would starve the other tests.
 func TestHadoop(t *testing.T) {
-	h := startHadoop(t, "10.214.90", 27100)
+	h := startHadoop(t)
 	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
 	h.apply()
 	h.allProven()
@@ -45,11 +44,11 @@ func TestHadoop(t *testing.T) {
 	h.breakReverseName("hadoop-worker-1")
 }
 
-// startHadoop starts servers on the network prefix.0/24 and prepares the manifest. Besides the download, it changes only variables:
+// startHadoop starts servers and prepares the manifest. Besides the download, it changes only variables:
 // for JVMs that start fast, for a host whose disk may be nearly full, and to notice a dead DataNode sooner.
-func startHadoop(t *testing.T, prefix string, port int, args ...string) *hadoop {
+func startHadoop(t *testing.T, args ...string) *hadoop {
 	tarball := hadoopTarball(t)
-	h := &hadoop{dev: startDev(t, prefix+".0/24", port, args...), gateway: prefix + ".1"}
+	h := &hadoop{dev: startDev(t, args...)}
 	h.text = string(read(t, filepath.Join(repo, "examples", "hadoop.yaml")))
 	h.edit("-Xmx400m", "-Xmx400m -Xms128m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
 		`maxDiskPercent: "90"`, `maxDiskPercent: "100"`, `recheckMillis: "60000"`, `recheckMillis: "5000"`)
@@ -64,7 +63,7 @@ func hadoopTarball(t *testing.T) []byte {
 
 // serve points the manifest at a tarball on the host. As with a release that has moved to the archive, only the second URL has it.
 func (h *hadoop) serve(tarball []byte) {
-	listener, err := net.Listen("tcp", h.gateway+":0")
+	listener, err := net.Listen("tcp", h.subnet.Gateway()+":0")
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that TestHadoopTi
 
 // TestHadoopTimes measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
 func TestHadoopTimes(t *testing.T) {
-	h := startHadoop(t, "10.214.92", 27300)
+	h := startHadoop(t)
 	// A client machine warms the package cache and renders the configuration for the script.
 	client, _, _ := strings.Cut(h.text, "---\n")
 	h.pv("apply", "--yes", "-f", h.manifest(strings.Replace(client, "size: 0", "size: 1", 1)))
@@ -28,7 +28,7 @@ func TestHadoopTimes(t *testing.T) {
 	h.pv("delete", "pool", "hadoop", "--yes", "--wait")
 
 	// This boots nothing, but installs systemd-nspawn before the clock runs.
-	output(t, "bash", filepath.Join(repo, "tools", "baseline-machines"), "", "", h.gateway, t.TempDir())
+	output(t, "bash", filepath.Join(repo, "tools", "baseline-machines"), "", "", h.subnet.Gateway(), t.TempDir())
 
 	var ratios []float64
 	for range *hadoopRounds {
@@ -48,9 +48,9 @@ func TestHadoopTimes(t *testing.T) {
 func (h *hadoop) byScript(configuration string) time.Duration {
 	t := h.t
 	rootfs, _, _ := strings.Cut(output(t, "sh", "-c", `grep -lx 'VERSION_ID="12"' /var/cache/provisionr/rootfs/*/etc/os-release`), "/etc/")
-	bridge := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", h.gateway+"/32"))[1]
+	bridge := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", h.subnet.Gateway()+"/32"))[1]
 	sum := fmt.Sprintf("%x", sha512.Sum512(hadoopTarball(t)))
-	cmd := exec.Command(filepath.Join(repo, "tools", "baseline-hadoop"), rootfs, bridge, h.gateway, t.TempDir(), h.url, sum, configuration)
+	cmd := exec.Command(filepath.Join(repo, "tools", "baseline-hadoop"), rootfs, bridge, h.subnet.Gateway(), t.TempDir(), h.url, sum, configuration)
 	cmd.Stderr = os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	began := time.Now()

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
 // repo is the root of the checkout; the binaries are in its bin/.
@@ -37,32 +38,46 @@ func binary(name string) string { return filepath.Join(repo, "bin", name) }
 // dev is a development cluster of one test: one `provisionr dev` process tree and its data.
 type dev struct {
 	t      *testing.T
-	dir    string // of the log, the context file and manifests
-	disk   string // of the data directory
-	port   int
-	system system // of its machines, where it is not the one that manifests say
-	server string // its program; default: the checkout's
+	dir    string          // of the log, the context file and manifests
+	disk   string          // of the data directory
+	port   int             // of the first server's API
+	subnet porttest.Subnet // of its machines
+	second porttest.Subnet // for a network that a test adds
+	system system          // of its machines, where it is not the one that manifests say
+	server string          // its program; default: the checkout's
 	args   []string
 	cmd    *exec.Cmd
 	exited chan error
 }
 
-// startDev starts a cluster with its own data, context file, ports and network, and removes it all when the test ends.
-// The port is of the API; the next ones serve the rest.
-func startDev(t *testing.T, cidr string, port int, args ...string) *dev {
+// newDev reserves directories, subnets and the ports of three servers for a cluster.
+func newDev(t *testing.T) *dev {
 	t.Helper()
-	return startDevOn(t, "", cidr, port, args...)
+	port := porttest.Reserve(t, 1, 2, 10, 11, 12, 20, 21, 22, 50, 1050, 2050)
+	dir := t.TempDir()
+	return &dev{t: t, dir: dir, disk: dir, port: int(port), subnet: porttest.ReserveSubnet(t), second: porttest.ReserveSubnet(t)}
+}
+
+// own are the flags of `dev` that keep the cluster apart from others.
+func (d *dev) own() []string {
+	return []string{"--name", "e2e-" + fmt.Sprint(d.port), "--data", d.data(), "--cidr", d.subnet.CIDR(), "--port", fmt.Sprint(d.port)}
+}
+
+// startDev starts a cluster with its own data, context file, ports and network, and removes it all when the test ends.
+func startDev(t *testing.T, args ...string) *dev {
+	t.Helper()
+	return startDevOn(t, "", args...)
 }
 
 // startDevOn is startDev with the data below a directory of the test's choice; "" is one of its own.
-func startDevOn(t *testing.T, disk, cidr string, port int, args ...string) *dev {
+func startDevOn(t *testing.T, disk string, args ...string) *dev {
 	t.Helper()
-	d := &dev{t: t, dir: t.TempDir(), disk: disk, port: port}
-	if d.disk == "" {
-		d.disk = d.dir
+	d := newDev(t)
+	d.disk = cmp.Or(disk, d.disk)
+	d.args = slices.Concat(doctest.Args(t, "getting-started.md: dev"), d.own(), args)
+	if slices.Contains(args, "--no-local") { // DNS is then on loopback, which all clusters share.
+		d.args = append(d.args, "--dns-port", fmt.Sprint(d.dnsPort(1)))
 	}
-	own := []string{"--name", "e2e-" + fmt.Sprint(port), "--data", d.data(), "--cidr", cidr, "--port", fmt.Sprint(port)}
-	d.args = slices.Concat(doctest.Args(t, "getting-started.md: dev"), own, args)
 	t.Cleanup(d.down)
 	d.start()
 	return d

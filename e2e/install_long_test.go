@@ -40,8 +40,8 @@ func TestInstall(t *testing.T) {
 
 // startInstalled starts a cluster with a server other than the checkout's.
 func startInstalled(t *testing.T, program string) *dev {
-	d := &dev{t: t, dir: t.TempDir(), disk: t.TempDir(), port: 28543, server: program}
-	d.args = []string{"dev", "--data", d.data(), "--cidr", "10.214.185.0/24", "--port", fmt.Sprint(d.port)}
+	d := newDev(t)
+	d.server, d.args = program, append([]string{"dev"}, d.own()...)
 	t.Cleanup(d.down)
 	d.start()
 	return d
@@ -60,7 +60,7 @@ spec:
 }
 
 func debianPackages(t *testing.T, dist string) {
-	d := startDev(t, "10.214.184.0/24", 28443)
+	d := startDev(t)
 	d.pv("apply", "--yes", "-f", d.manifest(debianPool("12")+"---"+debianPool("13")))
 	d.script(t, `
 		dpkg-deb --raw-extract `+dist+`/provisionr_*.deb next && sed -i 's/^Version: /&1:/' next/DEBIAN/control && dpkg-deb -Zgzip -z1 --build next

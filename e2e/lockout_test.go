@@ -47,8 +47,8 @@ spec:
 // themselves, say what was undone, and take the next change that is right.
 func TestLockout(t *testing.T) {
 	t.Parallel()
-	const cidr, gateway = "10.214.10.0/24", "10.214.10.1"
-	d := startDev(t, cidr, 18143)
+	d := startDev(t)
+	gateway := d.subnet.Gateway()
 	apply := func(routes, more string) {
 		t.Helper()
 		d.pv("apply", "-f", d.manifest(fmt.Sprintf(locked, routes, more)), "--yes", "--no-wait")

@@ -38,7 +38,7 @@ spec:
 // TestMachine is what may happen to machines and to the server while they boot and live.
 func TestMachine(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.2.0/24", 17543)
+	d := startDev(t)
 	d.system = system{"13", "trixie"} // the others have 12
 	t.Run("killed in mid-boot", func(t *testing.T) { d.killedInBoot(t) })
 	t.Run("server killed in mid-apply", func(t *testing.T) { d.killedInApply(t) })
@@ -173,10 +173,11 @@ func (d *dev) withoutServers(t *testing.T) {
 
 // shiftedTime gives the machines a clock to follow that is wrong. Both verify and Prometheus must notice.
 func (d *dev) shiftedTime(t *testing.T) {
-	const address, alert = "10.214.2.250", `ALERTS{alertname="ProvisionrClockWrong", alertstate="firing", machine="plain-1"}`
+	address := d.subnet.Address(250)
+	const alert = `ALERTS{alertname="ProvisionrClockWrong", alertstate="firing", machine="plain-1"}`
 	monitor := d.startPrometheus(t)
 	monitor.awaitResult(`count(provisionr_machine_memory_bytes{pool="plain"} > 0) == 3 unless on () ` + alert)
-	link := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", "10.214.2.1/32"))[1]
+	link := strings.Fields(output(t, "ip", "-o", "addr", "show", "to", d.subnet.Gateway()+"/32"))[1]
 	output(t, "ip", "addr", "add", address+"/32", "dev", link)
 	conn, err := net.ListenPacket("udp", address+":123")
 	if err != nil {

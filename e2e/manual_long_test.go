@@ -18,7 +18,7 @@ func TestGettingStarted(t *testing.T) {
 	}, "\n"), repo)
 	t.Parallel()
 	const cleanUp = "provisionr delete pool web"
-	d := startDev(t, "10.214.61.0/24", 21243)
+	d := startDev(t)
 	d.followPage(t, "getting-started.md", strings.NewReplacer(cleanUp, ""))
 	d.script(t, doctest.Line(t, "providers.md: console", "MACHINE", "web-1")+` # prints "Cloud-init v."`)
 	d.script(t, doctest.Line(t, "operations.md: agents upgrade")+` # prints "web-2: has it already"`)

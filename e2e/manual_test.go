@@ -31,7 +31,7 @@ spec: {provider: local, cidr: 127.94.1.0/24, managed: true}
 // TestManual follows the pages of the manual that need no real machine.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.222.1.0/24", 21100, "--no-local", "--dns-port", "21150")
+	d := startDev(t, "--no-local")
 	d.pv("apply", "--yes", "-f", d.manifest(simulatedLocal))
 	secondary, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {

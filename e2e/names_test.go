@@ -35,7 +35,7 @@ spec:
 // TestNames is what secondaries, resolvers and parents see of three servers: the same octets from each, signatures included.
 func TestNames(t *testing.T) {
 	t.Parallel()
-	d := startServers(t, "", 3, 18600)
+	d := startServers(t, "", 3)
 	d.pv("secret", "set", "copy", "--from-file", d.write("copy", copyValue))
 	d.pv("apply", "--yes", "-f", d.manifest(lab))
 	first := d.sameCopies("the signed zone", func(records []string) error {

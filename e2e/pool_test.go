@@ -48,7 +48,7 @@ spec:
 // TestPool is the life of a pool that was made as the README says.
 func TestPool(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.1.0/24", 17443)
+	d := startDev(t)
 	d.readme(t)
 	d.waitReady("web", 3)
 	d.life(t)

@@ -18,7 +18,8 @@ import (
 
 // TestPowerCut takes the power from a virtual machine while dpkg is at work. It is long, and run by hand: make test-power.
 func TestPowerCut(t *testing.T) {
-	d := startDev(t, "10.214.13.0/24", 18343)
+	d := startDev(t)
+	vms := d.second.Fill(vms)
 	d.pv("apply", "-f", d.manifest(vms), "--yes", "--timeout", "20m")
 	d.waitReady("vm", 1)
 	d.powerCut(t, d.manifest(vms+"  packages: [{name: mc}]\n"))

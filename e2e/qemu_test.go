@@ -25,7 +25,7 @@ metadata:
   name: vms
 spec:
   provider: vms
-  cidr: 10.214.9.0/24
+  cidr: SUBNET.0/24
   managed: true
 ---
 apiVersion: provisionr/v1
@@ -51,12 +51,13 @@ spec:
 // TestQemu boots a virtual machine through the real binaries. Without KVM it is emulated, and takes minutes.
 func TestQemu(t *testing.T) {
 	t.Parallel()
-	startDev(t, "10.214.8.0/24", 18043).virtual(t, vms)
+	startDev(t).virtual(t)
 }
 
 // virtual is the life of a virtual machine: cloud-init, agent, proven; then the server is killed and takes it up again; then the pool is
 // deleted.
-func (d *dev) virtual(t *testing.T, vms string) {
+func (d *dev) virtual(t *testing.T) {
+	vms := d.second.Fill(vms)
 	start := time.Now()
 	d.pv("apply", "-f", d.manifest(vms), "--yes", "--timeout", "20m")
 	d.waitReady("vm", 1)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestRecipePostgreSQL(t *testing.T) {
-	d := startDev(t, "10.214.82.0/24", 26200)
+	d := startDev(t)
 	d.setSecret("postgres-replication", "0123456789abcdef\n")
 	d.applyRecipe(recipe(t, "postgresql"))
 	sql := func(slot, statement string) []string {
@@ -39,8 +39,8 @@ func TestRecipePostgreSQL(t *testing.T) {
 }
 
 func TestRecipeKafka(t *testing.T) {
-	d := startDev(t, "10.214.83.0/24", 26300)
-	text := javaRecipe(t, "kafka", "10.214.83.1")
+	d := startDev(t)
+	text := javaRecipe(t, "kafka", d.subnet.Gateway())
 	d.applyRecipe(text)
 	d.pv("exec", "--timeout", "5m", "kafka-1", "--", "sh", "-c", "seq 1000 | kcat -b kafka.provisionr.internal -P -t numbers -X enable.idempotence=true")
 	d.applyRecipe(strings.Replace(text, `retentionHours: "168"`, `retentionHours: "24"`, 1))
@@ -51,8 +51,8 @@ func TestRecipeKafka(t *testing.T) {
 }
 
 func TestRecipeCassandra(t *testing.T) {
-	d := startDev(t, "10.214.84.0/24", 26400)
-	d.applyRecipe(javaRecipe(t, "cassandra", "10.214.84.1"))
+	d := startDev(t)
+	d.applyRecipe(javaRecipe(t, "cassandra", d.subnet.Gateway()))
 	if out := d.pv("exec", "--timeout", "5m", "cassandra-1", "--", "nodetool", "status"); strings.Count(out, "UN ") != 3 {
 		t.Fatalf("the ring does not have three nodes that are up:\n%s", out)
 	}
@@ -63,9 +63,9 @@ func TestRecipeCassandra(t *testing.T) {
 }
 
 func TestRecipeSpark(t *testing.T) {
-	h := startHadoop(t, "10.214.85", 26500)
+	h := startHadoop(t)
 	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
-	spark := strings.NewReplacer("size: 2", "size: 1", `replication: "2"`, `replication: "1"`).Replace(javaRecipe(t, "spark", h.gateway))
+	spark := strings.NewReplacer("size: 2", "size: 1", `replication: "2"`, `replication: "1"`).Replace(javaRecipe(t, "spark", h.subnet.Gateway()))
 	h.applyRecipe(h.text + "---\n" + spark)
 	const hdfs = "hadoop-java org.apache.hadoop.fs.FsShell "
 	h.prints(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/server/provider/host/archive"
@@ -29,12 +28,12 @@ func TestReleases(t *testing.T) {
 				}
 			})
 			t.Run("assumptions", func(t *testing.T) {
-				d := startDev(t, "10.214.32.0/24", 19343)
+				d := startDev(t)
 				d.system = s
-				d.assumptions(t, "10.214.32.1")
+				d.assumptions(t)
 			})
 			t.Run("pool", func(t *testing.T) {
-				d := startDev(t, "10.214.33.0/24", 19443)
+				d := startDev(t)
 				d.system = s
 				d.life(t)
 			})
@@ -44,9 +43,9 @@ func TestReleases(t *testing.T) {
 				}
 			})
 			t.Run("virtual machine", func(t *testing.T) {
-				d := startDev(t, "10.214.34.0/24", 19543)
+				d := startDev(t)
 				d.system = s
-				d.virtual(t, strings.Replace(vms, "10.214.9.0", "10.214.35.0", 1))
+				d.virtual(t)
 			})
 		})
 	}

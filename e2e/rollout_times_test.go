@@ -18,7 +18,7 @@ var rollouts = flag.Int("rollouts", 1, "changes of each kind that TestRolloutTim
 
 // TestRolloutTimes measures what `make bench-rollout` says of real machines.
 func TestRolloutTimes(t *testing.T) {
-	d := startDev(t, "10.214.18.0/24", 19000)
+	d := startDev(t)
 	t.Run("a change that interrupts nothing", func(t *testing.T) {
 		pool := func(size, round int) string {
 			return strings.NewReplacer("plain", fmt.Sprintf("plain%d", size), "as desired", fmt.Sprintf("round %d", round)).Replace(fmt.Sprintf(plain, size, ""))

@@ -25,7 +25,7 @@ spec:
 // TestStoppedAgentCostsNoDisk stops an agent: every screen says what follows, and the restart brings the same machine back.
 func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.61.0/24", 23543)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(quiet), "--yes", "--timeout", "8m")
 	d.drainQuickly()
 	id := d.bySlot("quiet")["quiet-1"].Metadata.Name
@@ -59,7 +59,7 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 // TestSilentMachineIsMendedByHand follows the manual: the pause holds the restart while an operator starts the agent.
 func TestSilentMachineIsMendedByHand(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.62.0/24", 23553)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(quiet), "--yes", "--timeout", "8m")
 	d.pv("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
 	d.script(t, doctest.Line(t, "providers.md: rollout pause web", "web", "quiet"))

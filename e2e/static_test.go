@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/local"
@@ -31,10 +32,10 @@ kind: Network
 metadata: {name: rack}
 spec:
   provider: metal
-  cidr: 10.222.9.0/24
-  gateway: 10.222.9.1
-  ntpServers: [10.222.9.1]
-  httpProxy: http://10.222.9.1:3142
+  cidr: SUBNET.0/24
+  gateway: SUBNET.1
+  ntpServers: [SUBNET.1]
+  httpProxy: http://SUBNET.1:3142
 ---
 apiVersion: provisionr/v1
 kind: Pool
@@ -53,20 +54,23 @@ spec:
 type bare struct {
 	p       *local.Provider
 	id      string
+	subnet  porttest.Subnet
 	address string
 	request *provisionrv1.LaunchRequest
 }
 
-func newBare(t *testing.T, id, cidr, gateway, address string) *bare {
+func newBare(t *testing.T, id string) *bare {
 	t.Helper()
-	b := prepareBare(t, "t-bare", id, cidr, gateway, address)
+	b := prepareBare(t, "t-bare", id)
 	b.boot(t, "#cloud-config\nlocale: false\n")
 	return b
 }
 
 // prepareBare creates the network of a machine that is not booted yet. Parallel tests need different owners.
-func prepareBare(t *testing.T, owner, id, cidr, gateway, address string) *bare {
+func prepareBare(t *testing.T, owner, id string) *bare {
 	t.Helper()
+	subnet := porttest.ReserveSubnet(t)
+	cidr, gateway, address := subnet.CIDR(), subnet.Gateway(), subnet.Address(20)
 	dir, err := os.MkdirTemp("/var/tmp", "provisionr-bare-")
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +104,7 @@ func prepareBare(t *testing.T, owner, id, cidr, gateway, address string) *bare {
 		}
 	})
 	t.Cleanup(func() { cancel(); running.Wait() })
-	return &bare{p, id, address, &provisionrv1.LaunchRequest{
+	return &bare{p, id, subnet, address, &provisionrv1.LaunchRequest{
 		MachineId: id, ClusterId: owner, ClusterName: "bare", Attempt: 1, Pool: "old", Slot: "old-1", Fqdn: "old-1.example.internal",
 		Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Network: "rack", Address: address, PrefixLength: 24,
 		Gateway: gateway, DnsServers: network.GetDnsServers(), HttpProxy: network.GetHttpProxy(),
@@ -124,8 +128,8 @@ func (b *bare) sh(t *testing.T, line string) (string, error) {
 // TestStatic: a machine that exists joins by the line that is printed, is proven as any other, and is let go.
 func TestStatic(t *testing.T) {
 	t.Parallel()
-	b := newBare(t, "m-bareaaaaaaaaaaaa", "10.222.9.0/24", "10.222.9.1", "10.222.9.20")
-	d := startDev(t, "10.222.1.0/24", 17943, "--no-local", "--network-host", "rack=10.222.9.1", "--dns-port", "15953")
+	b := newBare(t, "m-bareaaaaaaaaaaaa")
+	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
 	// systemctl does not wait for systemd's socket to appear.
 	d.eventually("the machine has booted", time.Minute, func() error {
 		if out, _ := b.sh(t, "systemctl is-system-running --wait"); out != "running" {
@@ -133,13 +137,13 @@ func TestStatic(t *testing.T) {
 		}
 		return nil
 	})
-	d.pv("apply", "-f", d.manifest(metal), "--yes", "--no-wait")
+	d.pv("apply", "-f", d.manifest(b.subnet.Fill(metal)), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
 		line, err = d.try(doctest.Args(t, "providers.md: machine adopt", "192.0.2.11", b.address)...)
 		return err
 	})
-	if strings.Count(line, "\n") != 1 || len(line) > 300 || !strings.Contains(line, "https://10.222.9.1:17943/boot/v1/adopt/") {
+	if strings.Count(line, "\n") != 1 || len(line) > 300 || !strings.Contains(line, fmt.Sprintf("https://%s:%d/boot/v1/adopt/", b.subnet.Gateway(), d.port)) {
 		t.Errorf("the line is %q", line)
 	}
 	if out, err := b.sh(t, strings.Replace(line, "sha256//", "sha256//AAAA", 1)); err == nil && !strings.Contains(out, "curl") {
@@ -178,7 +182,7 @@ func TestStatic(t *testing.T) {
 		})
 	})
 	t.Run("the example", func(t *testing.T) {
-		const network, own = "192.0.2.", "10.222.9."
+		network, own := "192.0.2.", string(b.subnet)+"."
 		example := d.manifest(strings.ReplaceAll(string(read(t, filepath.Join(repo, "examples/static.yaml"))), network, own))
 		d.script(t, doctest.Line(t, "providers.md: apply", "examples/static.yaml", example))
 		d.awaitOutput("curl", doctest.Args(t, "providers.md: machine adopt", network, own)...)

@@ -26,7 +26,7 @@ func TestOpenTofu(t *testing.T) {
 	}
 	plugins := t.TempDir()
 	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
-	f := &tofu{startServers(t, "", 1, 24300), strings.TrimSpace(string(program)), string(read(t, filepath.Join(repo, "client/terraform/example/main.tf")))}
+	f := &tofu{startServers(t, "", 1), strings.TrimSpace(string(program)), string(read(t, filepath.Join(repo, "client/terraform/example/main.tf")))}
 	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
 	f.run(0, "init -plugin-dir "+plugins)
 

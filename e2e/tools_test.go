@@ -25,7 +25,7 @@ spec: {static: {}}
 apiVersion: provisionr/v1
 kind: Network
 metadata: {name: rack}
-spec: {provider: metal, cidr: 10.222.83.0/24, gateway: 10.222.83.1, ntpServers: [10.222.83.1], httpProxy: "http://10.222.83.1:3142"}
+spec: {provider: metal, cidr: SUBNET.0/24, gateway: SUBNET.1, ntpServers: [SUBNET.1], httpProxy: "http://SUBNET.1:3142"}
 ---
 apiVersion: provisionr/v1
 kind: Pool
@@ -50,9 +50,9 @@ func (d *dev) script(t *testing.T, lines string) {
 // TestTools boots a machine with the output of `machine userdata`, then uses it with cloud-init, OpenSSH, Ansible and the CLI.
 func TestTools(t *testing.T) {
 	t.Parallel()
-	b := prepareBare(t, "t-tools", "m-toolsaaaaaaaaaaa", "10.222.83.0/24", "10.222.83.1", "10.222.83.20")
-	d := startDev(t, "10.222.1.0/24", 28343, "--no-local", "--network-host", "rack=10.222.83.1", "--dns-port", "28353")
-	d.pv("apply", "-f", d.manifest(ownPlatform), "--yes", "--no-wait")
+	b := prepareBare(t, "t-tools", "m-toolsaaaaaaaaaaa")
+	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
+	d.pv("apply", "-f", d.manifest(b.subnet.Fill(ownPlatform)), "--yes", "--no-wait")
 	d.pv("wait", "machine/web-1", "--for", "status.launch.attempt=1", "--timeout", "5m")
 	b.boot(t, d.pv("machine", "userdata", "web-1", "--address", b.address))
 	d.pv("wait", "pool/web", "--timeout", "8m")

@@ -26,7 +26,7 @@ spec:
 
 func TestTypoBehindWrapperStopsRollout(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.4.0/24", 25020)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(database, "work_mem = 8MB")), "--yes", "--timeout", "10m")
 	untouched := d.watchFile("db-2", "/var/lib/postgresql/15/main/postmaster.pid")
 
@@ -61,7 +61,7 @@ spec:
 
 func TestSlowStartHasUntilDeadline(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.5.0/24", 25030)
+	d := startDev(t)
 	for _, seconds := range []int{0, 60} {
 		d.pv("apply", "-f", d.manifest(fmt.Sprintf(sluggish, seconds)), "--yes", "--timeout", "5m")
 	}

@@ -31,7 +31,7 @@ spec:
 
 func TestCrashLoopStopsRollout(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.3.0/24", 25010)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(fragile, "infinity", "undo")), "--yes", "--timeout", "5m")
 	untouched := d.watchFile("fragile-2", "/etc/lifetime")
 

@@ -40,9 +40,10 @@ type row struct {
 // TestTruth compares what every screen says about a machine with an independent observation, for each row of a table.
 func TestTruth(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.235.1.0/24", 25000)
-	sums := serveDownloads(t, "10.235.1.1")
-	fill := strings.NewReplacer("GATEWAY", "10.235.1.1", "KEY_SUM", sums["archive.gpg"], "HELLO_SUM", sums["hello"], "APP_SUM", sums["app.tar.gz"])
+	d := startDev(t)
+	sums := serveDownloads(t, d.subnet.Gateway())
+	fill := strings.NewReplacer("GATEWAY", d.subnet.Gateway(), "SUBNET", string(d.second),
+		"KEY_SUM", sums["archive.gpg"], "HELLO_SUM", sums["hello"], "APP_SUM", sums["app.tar.gz"])
 	score := &score{}
 	t.Cleanup(score.print)
 	for _, l := range lanes() {

@@ -36,7 +36,7 @@ spec:
 // TestTurns: the agents of real machines wait with what interrupts a real service, and with nothing else.
 func TestTurns(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.31.0/24", 19143)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(turns, "one")), "--yes", "--timeout", "8m")
 	d.waitReady("app", 2)
 	on := func(slot, script string) string {

@@ -26,10 +26,7 @@ import (
 // The previous release, which `make released` builds, and its feature level.
 const previousRelease, previousLevel = "released/1c7d63c", 5
 
-const (
-	upgradeGateway = "10.231.1.1"
-	upgradeSize    = 3
-)
+const upgradeSize = 3
 
 // upgradeEdits adds a packaged service and one that runs from an archive to the pool of all assumptions.
 var upgradeEdits = strings.NewReplacer(
@@ -74,21 +71,20 @@ type upgrade struct {
 
 // startPrevious starts a cluster of the previous release, with a ready pool.
 func startPrevious(t *testing.T) *upgrade {
-	dir := t.TempDir()
-	d := &dev{t: t, dir: dir, disk: dir, port: 21000}
+	d := newDev(t)
 	u := &upgrade{servers: servers{dev: d}, programs: t.TempDir()}
 	u.install(binary(previousRelease))
 	d.server = filepath.Join(u.programs, "provisionr")
-	d.args = append(doctest.Args(t, "getting-started.md: dev --servers"), "--name", "e2e-upgrade", "--data", d.data(),
-		"--cidr", "10.231.1.0/24", "--port", strconv.Itoa(d.port), "--dns-port", strconv.Itoa(d.dnsPort(1)), "--agent-dir", u.programs)
+	d.args = slices.Concat(doctest.Args(t, "getting-started.md: dev --servers"), d.own(),
+		[]string{"--dns-port", strconv.Itoa(d.dnsPort(1)), "--agent-dir", u.programs})
 	t.Cleanup(d.down)
 	d.start()
 	for n := 1; n <= 3; n++ {
 		u.conns = append(u.conns, d.dial(d.api(n), d.admin()))
 	}
 	u.allVote()
-	sums := serveDownloads(t, upgradeGateway)
-	u.pool = fmt.Sprintf(everything, upgradeGateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], "enforce")
+	sums := serveDownloads(t, u.subnet.Gateway())
+	u.pool = fmt.Sprintf(everything, u.subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], "enforce")
 	u.pool = upgradeEdits.Replace(u.pool)
 	d.setSecret("token", secretValue)
 	d.pv("apply", "--yes", "--timeout", "10m", "-f", d.manifest(u.pool))
@@ -223,7 +219,7 @@ func (u *upgrade) watchName(ctx context.Context) error {
 	for tick := time.Tick(100 * time.Millisecond); ctx.Err() == nil; <-tick {
 		answered := false
 		for n := 1; n <= 3; n++ {
-			reply, err := dns.Exchange(query, net.JoinHostPort(upgradeGateway, strconv.Itoa(u.dnsPort(n))))
+			reply, err := dns.Exchange(query, net.JoinHostPort(u.subnet.Gateway(), strconv.Itoa(u.dnsPort(n))))
 			if err != nil || !reply.Authoritative {
 				continue // The server is restarting.
 			}

@@ -33,7 +33,7 @@ spec:
 
 func TestWishes(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.41.0/24", 21043)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(wishes), "--yes", "--timeout", "5m")
 	for _, c := range []struct{ name, thread, command, want string }{
 		{"a virtual package that is provided already", "ansible/ansible-modules-core#1230", "awk 'BEGIN {print 1}'", "1"},

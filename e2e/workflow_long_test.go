@@ -30,7 +30,7 @@ spec:
   os: {distribution: debian, release: "12"}
   safety: {maxUnavailable: 1, silentAfter: 10s}
   files:
-    - {path: /opt/report, mode: "0755", content: "#!/bin/bash -e\nexec 3<>/dev/tcp/10.214.47.1/8099\necho $MACHINE $1 >&3\nread <&3\n"}
+    - {path: /opt/report, mode: "0755", content: "#!/bin/bash -e\nexec 3<>/dev/tcp/SUBNET.1/8099\necho $MACHINE $1 >&3\nread <&3\n"}
 ---
 apiVersion: provisionr/v1
 kind: Workflow
@@ -46,9 +46,9 @@ spec:
 // the approval. A person retries whatever pauses the run.
 func TestWorkflowKills(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.47.0/24", 20743, "--servers", "3")
-	d.pv("apply", "-f", d.manifest(witnessed), "--yes", "--timeout", "10m")
-	witness, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP("10.214.47.1"), Port: 8099})
+	d := startDev(t, "--servers", "3")
+	d.pv("apply", "-f", d.manifest(d.subnet.Fill(witnessed)), "--yes", "--timeout", "10m")
+	witness, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(d.subnet.Gateway()), Port: 8099})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ touch /run/first-boot`
 // TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. changeEnsemble covers zookeeper-restart.
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.214.36.0/24", 19743)
+	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(operated), "--yes", "--timeout", "10m")
 	d.pv("workflow", "install", "support-bundle", "rolling-restart", "renew-secret", "security-updates", "retire-machine")
 	for _, test := range []struct {

@@ -35,7 +35,7 @@ const unrelatedObjects = `
 apiVersion: provisionr/v1
 kind: Network
 metadata: {name: spare}
-spec: {cidr: 10.236.2.0/24, provider: local, managed: true}
+spec: {cidr: SUBNET.0/24, provider: local, managed: true}
 ---
 apiVersion: provisionr/v1
 kind: Vpn
@@ -57,14 +57,16 @@ spec: {size: 1, zone: spare, os: {distribution: debian, release: "12"}}
 
 func TestUnrelatedObjectsRestartNothing(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, "10.236.1.0/24", 25420)
+	d := startDev(t)
 	d.pv("apply", "--yes", "-f", d.manifest(fmt.Sprintf(lookingUp, "")))
 	on := func(script string) string { return strings.TrimSpace(d.pv("exec", "web-1", "--", "sh", "-c", script)) }
 	const invocations = "systemctl show --value -p InvocationID systemd-resolved systemd-networkd chrony ssh look-up provisionr-agent"
 	before := on(invocations)
+	bytes := strings.Split(string(d.second), ".")
+	reverse := bytes[2] + "." + bytes[1] + "." + bytes[0]
 	awaitZones := func(n string) {
 		d.eventually("the machine knows "+n+" further zones", time.Minute, func() error {
-			if got := on(`grep -c 'spare\|2.236.10' /etc/systemd/resolved.conf.d/provisionr.conf || true`); got != n {
+			if got := on(`grep -c 'spare\|` + reverse + `' /etc/systemd/resolved.conf.d/provisionr.conf || true`); got != n {
 				return fmt.Errorf("it knows %s", got)
 			}
 			return nil
@@ -72,7 +74,7 @@ func TestUnrelatedObjectsRestartNothing(t *testing.T) {
 	}
 	on(": >/run/look-ups")
 
-	d.pv("apply", "--yes", "-f", d.manifest(unrelatedObjects))
+	d.pv("apply", "--yes", "-f", d.manifest(d.second.Fill(unrelatedObjects)))
 	awaitZones("2")
 	if got := on("getent hosts www.spare.example"); !strings.HasPrefix(got, "192.0.2.7") {
 		t.Errorf("the new zone's name is %q", got)

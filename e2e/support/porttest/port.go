@@ -4,31 +4,36 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"syscall"
 	"testing"
 )
 
-// The range lies below 32768, where Linux's ephemeral ports begin (ip_local_port_range in ip(7)), and below the fixed ports of e2e.
-const first, count = 11000, 4000
+// The range lies below 32768, where Linux's ephemeral ports begin (ip_local_port_range in ip(7)), with room for offsets.
+const first, count = 11000, 16000
 
-// Reserve returns a loopback port that is free for TCP and UDP. Until the test ends, no other caller gets it, in any process.
-func Reserve(t testing.TB) uint16 {
+// Reserve returns a loopback port that is free for TCP and UDP. So are the ports at the given offsets from it.
+func Reserve(t testing.TB, offsets ...int) uint16 {
 	t.Helper()
+	taken := func(port int) bool { return !lock(t, fmt.Sprint("port-", port)) || !free(port) }
 	start := rand.IntN(count)
 	for i := range count {
 		port := first + (start+i)%count
-		// An abstract socket is a lock that ends with its process.
-		lock, err := net.Listen("unix", fmt.Sprintf("@provisionr-test-port-%d", port))
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = lock.Close() })
-		if free(port) {
+		if !taken(port) && !slices.ContainsFunc(offsets, func(offset int) bool { return taken(port + offset) }) {
 			return uint16(port)
 		}
 	}
 	t.Fatalf("no port from %d to %d is free", first, first+count-1)
 	return 0
+}
+
+// lock takes a name until the test ends. An abstract socket is a lock that ends with its process.
+func lock(t testing.TB, name string) bool {
+	socket, err := net.Listen("unix", "@provisionr-test-"+name)
+	if err == nil {
+		t.Cleanup(func() { _ = socket.Close() })
+	}
+	return err == nil
 }
 
 func free(port int) bool {

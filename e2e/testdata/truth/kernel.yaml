@@ -8,7 +8,7 @@ spec:
 apiVersion: provisionr/v1
 kind: Network
 metadata: {name: kernels}
-spec: {provider: kernels, cidr: 10.235.2.0/24, managed: true}
+spec: {provider: kernels, cidr: SUBNET.0/24, managed: true}
 ---
 apiVersion: provisionr/v1
 kind: Pool
