@@ -183,8 +183,9 @@ test-openstack: prerequisites ## Test the openstack provider on a real control p
 	@tools/openstack test
 
 .PHONY: lint
-lint: ## Check formatting, vet, staticcheck, and that generated files are current
+lint: ## Check formatting, shellcheck, vet, staticcheck, and that generated files are current
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo "run gofmt"; exit 1; }
+	tools/shellcheck
 	go vet -tags machine,long,openstack,power ./...
 	$(TOOL) staticcheck -tags machine,long,openstack,power ./...
 	cd client/terraform && go vet ./... && $$(cd ../.. && $(TOOL) -n staticcheck) ./...
@@ -234,7 +235,7 @@ bench-rollout: prerequisites build ## Measure how soon a change is everywhere, b
 
 .PHONY: bench-hadoop
 bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^TestHadoopTimes$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
 bench-workflow: ## Measure starting a workflow run with a full history, beside an empty one

@@ -44,7 +44,7 @@ func (d *dev) changeEnsemble(t *testing.T) {
 }
 
 // zookeeper is the example's manifest.
-func zookeeper(t *testing.T) string {
+func zookeeper(t testing.TB) string {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join(repo, "examples", "zookeeper.yaml"))
 	if err != nil {
@@ -96,7 +96,7 @@ func (e *ensemble) everywhere(n int, command string) {
 
 // byHand restarts one server after the other as a careful person would, the leader last, and returns what clients live through: what
 // ZooKeeper itself takes to elect a leader, as this host measures it.
-func (e *ensemble) byHand(t *testing.T) lived {
+func (e *ensemble) byHand(t testing.TB) lived {
 	t.Helper()
 	l := e.during(members(3), func() {
 		names := members(3)

@@ -49,7 +49,7 @@ type span struct {
 
 // watch begins to use and to observe the servers of a pool up to a number. Those that do not exist yet are tried until they do. Names
 // are asked of the cluster's first DNS server, and of those at further ports where it does not answer.
-func (d *dev) watch(t *testing.T, pool string, upTo int, ports ...string) *ensemble {
+func (d *dev) watch(t testing.TB, pool string, upTo int, ports ...string) *ensemble {
 	t.Helper()
 	s := d.settings()
 	var servers []*net.Resolver

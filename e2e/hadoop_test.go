@@ -46,7 +46,7 @@ func TestHadoop(t *testing.T) {
 
 // startHadoop starts servers and prepares the manifest. Besides the download, it changes only variables:
 // for JVMs that start fast, for a host whose disk may be nearly full, and to notice a dead DataNode sooner.
-func startHadoop(t *testing.T, args ...string) *hadoop {
+func startHadoop(t testing.TB, args ...string) *hadoop {
 	tarball := hadoopTarball(t)
 	h := &hadoop{dev: startDev(t, args...)}
 	h.text = string(read(t, filepath.Join(repo, "examples", "hadoop.yaml")))
@@ -56,7 +56,7 @@ func startHadoop(t *testing.T, args ...string) *hadoop {
 	return h
 }
 
-func hadoopTarball(t *testing.T) []byte {
+func hadoopTarball(t testing.TB) []byte {
 	out := output(t, filepath.Join(repo, "tools", "hadoop-tarball"))
 	return read(t, out[strings.LastIndex(out, "/var/cache/"):])
 }

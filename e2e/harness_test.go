@@ -37,7 +37,7 @@ func binary(name string) string { return filepath.Join(repo, "bin", name) }
 
 // dev is a development cluster of one test: one `provisionr dev` process tree and its data.
 type dev struct {
-	t      *testing.T
+	t      testing.TB
 	dir    string          // of the log, the context file and manifests
 	disk   string          // of the data directory
 	port   int             // of the first server's API
@@ -51,7 +51,7 @@ type dev struct {
 }
 
 // newDev reserves directories, subnets and the ports of three servers for a cluster.
-func newDev(t *testing.T) *dev {
+func newDev(t testing.TB) *dev {
 	t.Helper()
 	port := porttest.Reserve(t, 1, 2, 10, 11, 12, 20, 21, 22, 50, 1050, 2050)
 	dir := t.TempDir()
@@ -64,13 +64,13 @@ func (d *dev) own() []string {
 }
 
 // startDev starts a cluster with its own data, context file, ports and network, and removes it all when the test ends.
-func startDev(t *testing.T, args ...string) *dev {
+func startDev(t testing.TB, args ...string) *dev {
 	t.Helper()
 	return startDevOn(t, "", args...)
 }
 
 // startDevOn is startDev with the data below a directory of the test's choice; "" is one of its own.
-func startDevOn(t *testing.T, disk string, args ...string) *dev {
+func startDevOn(t testing.TB, disk string, args ...string) *dev {
 	t.Helper()
 	d := newDev(t)
 	d.disk = cmp.Or(disk, d.disk)
@@ -286,7 +286,7 @@ func (d *dev) eventually(what string, within time.Duration, f func() error) {
 }
 
 // output runs a command of the host.
-func output(t *testing.T, name string, args ...string) string {
+func output(t testing.TB, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {

@@ -208,7 +208,7 @@ func (d *dev) drift(t *testing.T) {
 }
 
 // initOf returns the process id of a machine's init: in the machine's cgroup, it is the one whose id in there is 1.
-func initOf(t *testing.T, machineID string) (pid int) {
+func initOf(t testing.TB, machineID string) (pid int) {
 	t.Helper()
 	for _, pattern := range []string{"/sys/fs/cgroup/provisionr-*/", "/sys/fs/cgroup/unified/provisionr-*/"} {
 		dirs, _ := filepath.Glob(pattern + machineID)

@@ -16,11 +16,11 @@ import (
 	"time"
 )
 
-var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that TestHadoopTimes measures")
+var hadoopRounds = flag.Int("hadoop-rounds", 1, "pairs of runs that BenchmarkHadoop measures")
 
-// TestHadoopTimes measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
-func TestHadoopTimes(t *testing.T) {
-	h := startHadoop(t)
+// BenchmarkHadoop measures the time to the first finished job, alternating between apply and tools/baseline-hadoop.
+func BenchmarkHadoop(b *testing.B) {
+	h := startHadoop(b)
 	// A client machine warms the package cache and renders the configuration for the script.
 	client, _, _ := strings.Cut(h.text, "---\n")
 	h.pv("apply", "--yes", "-f", h.manifest(strings.Replace(client, "size: 0", "size: 1", 1)))
@@ -28,7 +28,7 @@ func TestHadoopTimes(t *testing.T) {
 	h.pv("delete", "pool", "hadoop", "--yes", "--wait")
 
 	// This boots nothing, but installs systemd-nspawn before the clock runs.
-	output(t, "bash", filepath.Join(repo, "tools", "baseline-machines"), "", "", h.subnet.Gateway(), t.TempDir())
+	output(b, "bash", filepath.Join(repo, "tools", "baseline-machines"), "", "", h.subnet.Gateway(), b.TempDir())
 
 	var ratios []float64
 	for range *hadoopRounds {
@@ -36,7 +36,7 @@ func TestHadoopTimes(t *testing.T) {
 		h.apply()
 		h.wordCount()
 		ours := time.Since(began)
-		t.Logf("script %s, provisionr %s", script.Round(time.Second), ours.Round(time.Second))
+		b.Logf("script %s, provisionr %s", script.Round(time.Second), ours.Round(time.Second))
 		ratios = append(ratios, ours.Seconds()/script.Seconds())
 		h.pv("delete", "pool", hadoopWorkers, "--yes", "--wait")
 		h.pv("delete", "pool", "hadoop-master", "--yes", "--wait")

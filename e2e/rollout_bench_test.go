@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-var rollouts = flag.Int("rollouts", 1, "changes of each kind that TestRolloutTimes measures")
+var rollouts = flag.Int("rollouts", 1, "changes of each kind that BenchmarkRollout measures")
 
-// TestRolloutTimes measures what `make bench-rollout` says of real machines.
-func TestRolloutTimes(t *testing.T) {
-	d := startDev(t)
-	t.Run("a change that interrupts nothing", func(t *testing.T) {
+// BenchmarkRollout measures what `make bench-rollout` says of real machines.
+func BenchmarkRollout(b *testing.B) {
+	d := startDev(b)
+	b.Run("a change that interrupts nothing", func(b *testing.B) {
 		pool := func(size, round int) string {
 			return strings.NewReplacer("plain", fmt.Sprintf("plain%d", size), "as desired", fmt.Sprintf("round %d", round)).Replace(fmt.Sprintf(plain, size, ""))
 		}
@@ -31,7 +31,7 @@ func TestRolloutTimes(t *testing.T) {
 				took[i] = d.rolledOut(fmt.Sprintf("plain%d", size))
 			}
 			if round > 0 { // The first one made the machines.
-				t.Logf("one machine %s, three %s", took[0], took[1])
+				b.Logf("one machine %s, three %s", took[0], took[1])
 				ratios = append(ratios, took[1].Seconds()/took[0].Seconds())
 			}
 		}
@@ -39,20 +39,20 @@ func TestRolloutTimes(t *testing.T) {
 		d.pv("delete", "pool", "plain1", "--yes", "--wait")
 		d.pv("delete", "pool", "plain3", "--yes", "--wait")
 	})
-	t.Run("a rolling restart", func(t *testing.T) {
-		manifest := zookeeper(t)
+	b.Run("a rolling restart", func(b *testing.B) {
+		manifest := zookeeper(b)
 		d.pv("apply", "-f", d.manifest(manifest), "--yes", "--timeout", "15m")
-		e := d.watch(t, "zk", 3)
+		e := d.watch(b, "zk", 3)
 		e.whole(3)
 		var ratios []float64
 		for round := range *rollouts {
 			begun := time.Now()
-			e.byHand(t)
+			e.byHand(b)
 			byHand := time.Since(begun)
 			d.waitReady("zk", 3)
 			d.pv("apply", "-f", d.manifest(strings.Replace(manifest, "purgeInterval=24", fmt.Sprintf("purgeInterval=%d", 25+round), 1)), "--yes", "--timeout", "15m")
 			took := d.rolledOut("zk")
-			t.Logf("by hand %s, as a change %s", byHand, took)
+			b.Logf("by hand %s, as a change %s", byHand, took)
 			ratios = append(ratios, took.Seconds()/byHand.Seconds())
 		}
 		result("rolling_restart_ratio", median(ratios), "x", 1.2)
