@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/signin"
 	"github.com/provisionr/provisionr/server/state"
@@ -110,8 +111,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
-		Firewall: reconcile.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
-		RebootTimeout: reconcile.RebootDeadline, VpnNodes: desired.VpnNodes,
+		Firewall: planner.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
+		RebootTimeout: planner.RebootDeadline, VpnNodes: desired.VpnNodes,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {

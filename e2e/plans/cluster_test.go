@@ -28,7 +28,7 @@ import (
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
-	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -151,7 +151,7 @@ func (c *cluster) busy() error {
 		}
 		size += int(p.GetSpec().GetSize())
 		rules, _ := c.cloud.Rules(s.Cluster().GetId(), name)
-		wanted := reconcile.FirewallOf(s, p, s.NetworkOf(p)).Rules
+		wanted := planner.FirewallOf(s, p, s.NetworkOf(p)).Rules
 		if len(rules) != len(wanted) || slices.ContainsFunc(rules, func(r provider.FirewallRule) bool { return !slices.Contains(wanted, r) }) {
 			return fmt.Errorf("pool %s has the cloud rules %v, not %v", name, rules, wanted)
 		}

@@ -13,7 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
-	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
 // withGroups returns a cluster whose provider amazon is a simulated cloud, with the pools and their firewall groups.
@@ -28,7 +28,7 @@ func withGroups(t *testing.T, pools ...*provisionrv1.Object) (*cluster, *sim.Clo
 	}
 	s := c.store.Read()
 	for pool := range s.Pools() {
-		c.ok(p.EnsureFirewall(t.Context(), reconcile.FirewallOf(s, pool, s.NetworkOf(pool))))
+		c.ok(p.EnsureFirewall(t.Context(), planner.FirewallOf(s, pool, s.NetworkOf(pool))))
 	}
 	return c, cloud
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
-	"strings"
+	"maps"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -30,13 +30,13 @@ type account struct {
 	// pausedUntil is when mutating calls may resume after the provider throttled or rejected one.
 	pausedUntil time.Time
 	// refused holds the authorization error of each operation that the provider rejects.
-	refused map[Op]string
+	refused map[planner.Op]string
 	// owner is the member that the provider runs on.
 	owner   string
-	listing Listing
+	listing planner.Listing
 	// failing is set while listing fails.
-	failing Unanswered
-	groups  Groups
+	failing planner.Unanswered
+	groups  planner.Groups
 	// pacing sets the lister's pace, kick requests an early list, and regroup a list of firewall groups. Each buffers one value.
 	pacing        chan pace
 	kick, regroup chan struct{}
@@ -44,7 +44,7 @@ type account struct {
 	stop          context.CancelFunc
 }
 
-const listOp Op = "list"
+const listOp planner.Op = "list"
 
 // pace is the normal interval between lists, and the minimum rest before a list that was requested early.
 type pace struct{ interval, rest time.Duration }
@@ -52,7 +52,7 @@ type pace struct{ interval, rest time.Duration }
 // listed is the outcome of one list.
 type listed struct {
 	provider string
-	listing  Listing
+	listing  planner.Listing
 }
 
 // population summarizes a provider's machines, to choose how often to list them.
@@ -65,13 +65,14 @@ type population struct {
 func populations(s *state.Snapshot) map[string]population {
 	all := map[string]population{}
 	for m := range s.Machines() {
-		if m.GetStatus().GetPhase() == gone {
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
 		p := all[m.GetSpec().GetProvider()]
 		p.machines++
 		switch m.GetStatus().GetPhase() {
-		case launching, booting, joining, converging, unreachable, draining, terminating:
+		case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING,
+			provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING:
 			p.changing = true
 		}
 		all[m.GetSpec().GetProvider()] = p
@@ -121,7 +122,7 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 		}
 	}
 	t.retryRefusals(s, all)
-	deleteIf(t.Firewalls, func(pool string) bool {
+	maps.DeleteFunc(t.Firewalls, func(pool string, _ planner.EnsuredFirewall) bool {
 		if s.Pool(pool) != nil {
 			return false
 		}
@@ -134,9 +135,9 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 
 // resetAccount drops what was known about a provider that has moved to another server.
 func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
-	a.owner, a.listing = owner, Listing{}
-	deleteIf(t.Ensured, func(name string) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
-	deleteIf(t.Firewalls, func(pool string) bool { return state.ProviderName(s.Pool(pool)) == a.name })
+	a.owner, a.listing = owner, planner.Listing{}
+	maps.DeleteFunc(t.Ensured, func(name string, _ uint64) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
+	maps.DeleteFunc(t.Firewalls, func(pool string, _ planner.EnsuredFirewall) bool { return state.ProviderName(s.Pool(pool)) == a.name })
 	nudge(a.kick)
 }
 
@@ -144,7 +145,7 @@ func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
 func (t *term) openAccount(ctx context.Context, name string) *account {
 	ctx, stop := context.WithCancel(ctx)
 	a := &account{
-		name: name, stop: stop, refused: map[Op]string{}, pace: pace{t.ListInterval, listRest},
+		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest},
 		begins: make(chan struct{}, maxBegins), launches: make(chan struct{}, t.Concurrency), changes: make(chan struct{}, t.Concurrency),
 		pacing: make(chan pace, 1), kick: make(chan struct{}, 1), regroup: make(chan struct{}, 1),
 	}
@@ -201,23 +202,23 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 }
 
 // listOnce returns a listing that is known only if it is complete, and of the account that holds the machines.
-func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Listing, error) {
+func (t *term) listOnce(ctx context.Context, name string, started time.Time) (planner.Listing, error) {
 	p, err := t.Providers.Provider(name)
 	if err != nil {
-		return Listing{}, err
+		return planner.Listing{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, t.ListTimeout)
 	defer cancel()
 	_, isGrouped := p.(provider.FirewallGroups)
-	l := Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped, Instances: map[string]provider.Instance{}}
-	unknown := Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
+	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped, Instances: map[string]provider.Instance{}}
+	unknown := planner.Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
 	account, unidentified := provider.AccountOf(ctx, p)
 	for instance, err := range p.List(ctx) {
 		if err != nil {
 			return unknown, err
 		}
 		if instance.MachineID != "" && instance.State != provider.Gone {
-			l.add(instance)
+			l.Add(instance)
 		}
 	}
 	// A provider may stop at a cancelled context without returning an error.
@@ -234,34 +235,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time) (Li
 	return l, nil
 }
 
-// add adds an instance. Among duplicates, the live instance with the lowest id represents the machine, and all live ones are kept in
-// Duplicates for pruning.
-func (l *Listing) add(i provider.Instance) {
-	before, twice := l.Instances[i.MachineID]
-	if !twice {
-		l.Instances[i.MachineID] = i
-		return
-	}
-	living := l.Duplicates[i.MachineID]
-	if len(living) == 0 && live(before) {
-		living = []string{before.ProviderID}
-	}
-	if live(i) {
-		living = append(living, i.ProviderID)
-	}
-	if len(living) > 0 {
-		if l.Duplicates == nil {
-			l.Duplicates = map[string][]string{}
-		}
-		slices.Sort(living)
-		l.Duplicates[i.MachineID] = living
-	}
-	if live(i) && !live(before) || live(i) == live(before) && i.ProviderID < before.ProviderID {
-		l.Instances[i.MachineID] = i
-	}
-}
-
-// recordListing stores a provider's latest list, and tracks since when machines are down and instances are orphaned.
+// recordListing stores a provider's latest list.
 func (t *term) recordListing(l *listed, err error) {
 	a := t.accounts[l.provider]
 	if a == nil {
@@ -274,38 +248,16 @@ func (t *term) recordListing(l *listed, err error) {
 	a.listing = l.listing
 	if !l.listing.Known {
 		if a.failing.Since.IsZero() && err != nil {
-			a.failing = Unanswered{time.Now(), err.Error()}
+			a.failing = planner.Unanswered{Since: time.Now(), Why: err.Error()}
 		}
 		return
 	}
-	a.failing = Unanswered{}
-	s := t.Store.Read()
-	for m := range s.Machines() {
-		id := m.GetMetadata().GetName()
-		if m.GetSpec().GetProvider() != l.provider || m.GetStatus().GetPhase() == gone {
-			continue
-		}
-		if known := t.Machine(id); l.listing.running(id) {
-			known.DownSince = time.Time{}
-		} else if known.DownSince.IsZero() {
-			known.DownSince = l.listing.Started
-		}
-	}
-	for id := range l.listing.Instances {
-		key := instanceKey(l.provider, id)
-		if _, known := t.Unexplained[key]; !known && !liveRecord(s.Machine(id)) {
-			t.Unexplained[key] = l.listing.Started
-		}
-	}
-	deleteIf(t.Unexplained, func(key string) bool {
-		name, id, _ := strings.Cut(key, "/")
-		_, listed := l.listing.Instances[id]
-		return name == l.provider && !listed
-	})
+	a.failing = planner.Unanswered{}
+	t.ObserveListing(t.Store.Read(), l.provider, l.listing)
 }
 
 // trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.
-func (t *term) trackAuthorization(a *account, op Op, err error) {
+func (t *term) trackAuthorization(a *account, op planner.Op, err error) {
 	if provider.KindOf(err) != provider.Unauthorized {
 		if err == nil {
 			delete(a.refused, op)

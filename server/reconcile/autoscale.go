@@ -10,6 +10,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/scaling"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -21,24 +22,8 @@ const (
 	demandTries = 3
 )
 
-// Sizing is what a leader remembers of its decisions about a pool's size.
-type Sizing struct {
-	// At is the time of the last one.
-	At      time.Time
-	History scaling.History
-}
-
-// planScaling plans the next decision about a pool's size.
-func (p *planner) planScaling(pool *provisionrv1.Pool) {
-	name, policy := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling()
-	last := p.Sizings[name]
-	if policy != nil && !pool.GetFleet().GetExpired() && p.due(last.At.Add(max(minPolling, policy.GetEvery().AsDuration()))) {
-		p.add(Action{Op: Autoscale, Pool: name, History: last.History})
-	}
-}
-
 // autoscale reads a pool's demand, decides its size, and commits the decision if it differs from the last.
-func (c caller) autoscale(ctx context.Context, a Action) result {
+func (c caller) autoscale(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	in := scaling.Input{Policy: pool.GetSpec().GetScaling(), Size: pool.GetSpec().GetSize(), Paused: s.Paused(pool)}
@@ -92,7 +77,7 @@ func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *prov
 func (c caller) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
 	failure, tries := fmt.Errorf("pool %s has no ready machine to run the command", pool), 0
 	for m := range s.MachinesOf(pool) {
-		if m.GetStatus().GetPhase() != ready {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 			continue
 		}
 		switch outcome, err := c.runCommand(ctx, m, command); {

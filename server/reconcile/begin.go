@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,7 +21,7 @@ const resolveTimeout = time.Minute
 
 // begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
 // choice that is not known to be sold out. It changes nothing at the provider.
-func (c caller) begin(ctx context.Context, a Action) result {
+func (c caller) begin(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	p, err := c.provider(ctx, a.Provider)
@@ -29,7 +31,7 @@ func (c caller) begin(ctx context.Context, a Action) result {
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
 	pool := s.Pool(m.GetSpec().GetPool())
-	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || hasContacted(m) {
+	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || planner.HasContacted(m) {
 		return result{err: errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)}
 	}
 	c.Hook("begin.before")
@@ -78,7 +80,7 @@ func wishOf(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine)
 		Placement: spec.GetPlacement(), Spot: spec.GetSpot(), Network: s.Network(spec.GetNetwork()),
 	}
 	for other := range s.MachinesOf(pool.GetMetadata().GetName()) {
-		if phase := other.GetStatus().GetPhase(); phase == pending || phase == launching {
+		if phase := other.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_PENDING || phase == provisionrv1.Phase_PHASE_LAUNCHING {
 			wish.Count++
 		}
 	}
@@ -90,7 +92,7 @@ func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err er
 	ctx = context.WithoutCancel(ctx)
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := failedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
+		set := planner.FailedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
 		c.waitFor(ctx, m, describeError(err))
@@ -116,11 +118,44 @@ func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what strin
 	if now.GetStatus().GetPhase() != m.GetStatus().GetPhase() || now.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
 		return
 	}
-	set := blocked(now, what, time.Now(), c.storesFailures())
+	set := planner.BlockedPhase(now, what, time.Now(), c.storesFailures())
 	if set == nil {
 		return
 	}
 	if err := c.propose(ctx, phaseCommand(set)); err != nil {
 		c.Logger.Debug("cannot record why a machine waits", "machine", m.GetMetadata().GetName(), "error", err)
 	}
+}
+
+// inDiskZone narrows an offer to the zone of the machine's kept disks.
+func inDiskZone(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, offer *provisionrv1.Offer) (*provisionrv1.Offer, error) {
+	kept := state.KeptDisks(m.GetSpec().GetHardware())
+	if len(kept) == 0 {
+		return offer, nil
+	}
+	disks, err := provider.KeptDisks(ctx, p, m.GetSpec().GetSlot())
+	if err != nil {
+		return nil, err
+	}
+	within := &provisionrv1.Offer{Choices: offer.GetChoices()}
+	for _, d := range disks {
+		if d.GetZone() == "" || !slices.Contains(kept, d.GetNumber()) {
+			continue
+		}
+		var zones []string
+		var there []*provisionrv1.Choice
+		for _, c := range within.GetChoices() {
+			if c.GetZone() == "" || c.GetZone() == d.GetZone() {
+				there = append(there, c)
+			} else if !slices.Contains(zones, c.GetZone()) {
+				zones = append(zones, c.GetZone())
+			}
+		}
+		if len(there) == 0 {
+			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: add the disk's zone to the pool's placement",
+				d.GetNumber(), m.GetSpec().GetSlot(), d.GetId(), d.GetZone(), strings.Join(zones, ", "))
+		}
+		within.Choices = there
+	}
+	return within, nil
 }

@@ -7,71 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// changedScene has a pool of three whose proven generation 1 is followed by generation 2, with other hardware.
-func changedScene(edit func(*provisionrv1.Pool)) *scene {
-	var changed *provisionrv1.Pool
-	s := newScene(3, func(p *provisionrv1.Pool) {
-		p.Spec.Hardware, p.Rollout, changed = &provisionrv1.Hardware{Cpus: 2}, &provisionrv1.Rollout{Settled: 1, Members: 3}, p
-		edit(p)
-	})
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
-	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: &provisionrv1.PoolSpec{Size: 3, Os: debian}, Proven: true})
-	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: changed.GetSpec()})
-	return s
-}
-
-func TestStoppedRolloutReplacesNoFailingMachine(t *testing.T) {
-	for name, tt := range map[string]struct {
-		paused, halted string
-		replaced       bool
-	}{"running": {replaced: true}, "paused": {paused: "a freeze"}, "aborted": {halted: "by a user"}} {
-		s := changedScene(func(p *provisionrv1.Pool) {
-			p.Rollout.Settled, p.Rollout.Paused, p.Rollout.Halted = 2, tt.paused, tt.halted
-		}).
-			machine(1, provisionrv1.Phase_PHASE_DEGRADED, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }).
-			proof(1, 1, provisionrv1.ProofState_PROOF_STATE_FAILED)
-		got := s.plan(t, epoch.Add(10*time.Minute))
-		if slices.ContainsFunc(got, func(a string) bool { return strings.Contains(a, "other hardware") }) != tt.replaced {
-			t.Errorf("%s: got %q, want replaced to be %v", name, got, tt.replaced)
-		}
-	}
-}
-
-func TestBrakesHoldForSlotsThatFailToComeUp(t *testing.T) {
-	for name, tt := range map[string]struct {
-		edit func(*provisionrv1.Pool)
-		want []uint64
-	}{
-		"running":    {func(*provisionrv1.Pool) {}, []uint64{2, 2, 2}},
-		"unapproved": {func(p *provisionrv1.Pool) { p.Spec.Rollout = &provisionrv1.RolloutPolicy{Pause: true} }, []uint64{2, 1, 1}},
-		"paused":     {func(p *provisionrv1.Pool) { p.Rollout.Paused = "a freeze" }, []uint64{1, 1, 1}},
-	} {
-		s, now := changedScene(tt.edit), epoch.Add(10*time.Minute)
-		for i := range uint32(3) {
-			s.machine(i+1, provisionrv1.Phase_PHASE_GONE, func(m *provisionrv1.Machine) { m.Status.Evidence = &provisionrv1.BootEvidence{} })
-		}
-		s.plan(t, now)
-		var got []uint64
-		actions, _ := reconcile.Plan(s.view, now)
-		for _, a := range actions {
-			if a.Op == reconcile.Create {
-				got = append(got, a.Generation)
-			}
-		}
-		if diff := cmp.Diff(tt.want, got); diff != "" {
-			t.Errorf("%s: generations of the new machines (-want +got):\n%s", name, diff)
-		}
-	}
-}
 
 func TestCorrectionGetsPastAPause(t *testing.T) {
 	c := reconciletest.Config{Crashes: map[int]time.Duration{2: time.Second}}
@@ -117,24 +57,4 @@ func TestFailingSecretIsUndone(t *testing.T) {
 			t.Errorf("got %v, want revision 1 of the secret, and it named as the cause", got)
 		}
 	})
-}
-
-func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
-	for name, tt := range map[string]struct {
-		generation uint64
-		objects    bool
-	}{"with the same rules": {1, true}, "in the first wave of other rules": {2, false}} {
-		runs := func(generation uint64) func(*provisionrv1.Machine) {
-			return func(m *provisionrv1.Machine) {
-				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration = generation, generation
-			}
-		}
-		s := changedScene(func(p *provisionrv1.Pool) { p.Spec.Firewall = &provisionrv1.Firewall{SshFrom: []string{"self"}} }).
-			machine(1, provisionrv1.Phase_PHASE_READY, runs(tt.generation)).machine(2, provisionrv1.Phase_PHASE_READY, runs(1)).
-			proof(2, 2, provisionrv1.ProofState_PROOF_STATE_PROVEN).proof(1, 2, provisionrv1.ProofState_PROOF_STATE_FAILED)
-		got := s.plan(t, epoch.Add(10*time.Minute))
-		if slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, "move m-web-2 to degraded") }) != tt.objects {
-			t.Errorf("%s: got %q, want web-2 degraded to be %v", name, got, tt.objects)
-		}
-	}
 }

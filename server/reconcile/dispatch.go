@@ -3,11 +3,13 @@ package reconcile
 import (
 	"context"
 	"time"
+
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
 // dispatch starts every action that is not in flight, backing off or over a concurrency limit; the rest are planned again later. It
 // returns wake, or the time of the next retry if that is earlier.
-func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) time.Time {
+func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
 	later := func(at time.Time) {
 		if wake.IsZero() || at.Before(wake) {
@@ -17,22 +19,22 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 	planned := make(map[string]bool, len(actions))
 	for _, a := range actions {
 		key := a.Key()
-		planned[a.retryKey()] = true
+		planned[retryKey(a)] = true
 		if w, busy := t.inFlight[key]; busy {
-			if w.action.Op == Launch && a.Op != Launch {
+			if w.action.Op == planner.Launch && a.Op != planner.Launch {
 				// The machine is no longer wanted. Cancel the launch, since the next action has to wait for it.
 				w.cancel()
 			}
 			continue
 		}
-		if at := t.retries[a.retryKey()].at; at.After(now) {
+		if at := t.retries[retryKey(a)].at; at.After(now) {
 			later(at)
 			continue
 		}
 		if len(t.inFlight) >= maxInFlight {
 			continue
 		}
-		if a.Op == Say {
+		if a.Op == planner.Say {
 			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
 			}
@@ -64,8 +66,8 @@ func (t *term) dispatch(ctx context.Context, actions []Action, wake time.Time) t
 }
 
 // boundOf returns the semaphore that limits this kind of call at the provider, and until when such calls are paused.
-func (t *term) boundOf(a Action) (chan struct{}, time.Time) {
-	if a.Op == Knock {
+func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
+	if a.Op == planner.Knock {
 		return t.knocks, time.Time{}
 	}
 	account := t.accounts[a.Provider]
@@ -73,17 +75,17 @@ func (t *term) boundOf(a Action) (chan struct{}, time.Time) {
 		return nil, time.Time{}
 	}
 	switch a.Op {
-	case Begin:
+	case planner.Begin:
 		return account.begins, account.pausedUntil
-	case Launch:
+	case planner.Launch:
 		return account.launches, account.pausedUntil
-	case Ensure, Restart, Terminate, Reap, Prune, EnsureFirewall, DeleteFirewall:
+	case planner.Ensure, planner.Restart, planner.Terminate, planner.Reap, planner.Prune, planner.EnsureFirewall, planner.DeleteFirewall:
 		return account.changes, account.pausedUntil
 	}
 	return nil, time.Time{}
 }
 
-func (t *term) start(ctx context.Context, a Action, bound chan struct{}) {
+func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) {
 	termCtx := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	t.inFlight[a.Key()] = work{action: a, cancel: cancel}

@@ -1,12 +1,7 @@
 // Package reconcile is the control loop. It runs on the leader and launches, repairs and removes machines until every pool
 // matches its specification.
 //
-// [Plan] is a pure function from a [View] (committed state, provider lists, connected agents) to actions. [Loop] builds the view,
-// executes the actions and commits their results. What the loop keeps in [Memory] only lets it act sooner, so a new leader can
-// start without it.
-//
-// A slot is a numbered place in a pool, such as web-2. Its holder is the machine that has the slot's name. An heir is a
-// replacement that is launched while the holder still runs. An orphan is an instance without a machine record.
+// [Loop] lists the providers' instances, lets [planner.Plan] decide, executes the actions and commits their results.
 //
 // Invariants, each with a test:
 //   - Intent first: a machine's record and launch request are committed before the provider is called, and the call is repeated
@@ -23,5 +18,5 @@
 //   - In a pool with spec.jobs, a machine drains until it is seen idle, unless it is lost, deleted or past jobs.finishWithin.
 //   - A pool's firewall group is in place before its first machine is launched, and outlives its last one.
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no
-//     call of a deposed leader takes effect more than [LaunchTimeout] after the new leader's first decision.
+//     call of a deposed leader takes effect more than [planner.LaunchTimeout] after the new leader's first decision.
 package reconcile

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -17,7 +18,7 @@ import (
 const maxExamined = 64
 
 // examine runs a pool's checks on its ready machines. A machine that does not answer fails them all.
-func (c caller) examine(ctx context.Context, a Action) result {
+func (c caller) examine(ctx context.Context, a planner.Action) result {
 	if c.Agents == nil {
 		return result{err: errs.New(errs.Unsupported, "cannot ask the checks of pool %s: this server cannot ask agents", a.Pool)}
 	}
@@ -30,7 +31,7 @@ func (c caller) examine(ctx context.Context, a Action) result {
 	slots := make(chan struct{}, maxExamined)
 	for slot := range s.SlotsOf(a.Pool) {
 		m := s.Machine(slot.GetHolder())
-		if m.GetStatus().GetPhase() != ready {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 			continue
 		}
 		id, answer := m.GetMetadata().GetName(), &change.Answer{Machine: slot.GetMetadata().GetName(), Asked: change.Questions(s.ChecksOf(pool, m))}
@@ -63,7 +64,7 @@ func (c caller) examine(ctx context.Context, a Action) result {
 }
 
 // undo reverts a pool to its last proven spec, as [state.Reverted] defines.
-func (c caller) undo(ctx context.Context, a Action) error {
+func (c caller) undo(ctx context.Context, a planner.Action) error {
 	s := c.Store.Read()
 	pool, proven := s.Pool(a.Pool), s.LastProven(a.Pool, a.Generation)
 	if pool.GetMetadata().GetGeneration() != a.Generation || proven == nil {

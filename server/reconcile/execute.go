@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base32"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -37,41 +39,41 @@ type caller struct {
 	capabilities provider.Capabilities
 }
 
-func (c caller) execute(ctx context.Context, a Action) result {
+func (c caller) execute(ctx context.Context, a planner.Action) result {
 	switch a.Op {
-	case Begin:
+	case planner.Begin:
 		return c.begin(ctx, a)
-	case Launch:
+	case planner.Launch:
 		return c.launch(ctx, a)
-	case Ensure:
+	case planner.Ensure:
 		return c.ensure(ctx, a)
-	case Reboot:
+	case planner.Reboot:
 		return c.reboot(ctx, a)
-	case Terminate, Reap:
+	case planner.Terminate, planner.Reap:
 		return result{err: c.terminate(ctx, a)}
-	case Restart:
+	case planner.Restart:
 		return result{err: c.restart(ctx, a)}
-	case Prune:
+	case planner.Prune:
 		return result{err: c.prune(ctx, a)}
-	case EnsureFirewall:
+	case planner.EnsureFirewall:
 		return c.ensureFirewall(ctx, a)
-	case DeleteFirewall:
+	case planner.DeleteFirewall:
 		return result{err: c.deleteFirewall(ctx, a)}
-	case Examine:
+	case planner.Examine:
 		return c.examine(ctx, a)
-	case Survey:
+	case planner.Survey:
 		return c.survey(ctx, a)
-	case Autoscale:
+	case planner.Autoscale:
 		return c.autoscale(ctx, a)
-	case Undo:
+	case planner.Undo:
 		return result{err: c.undo(ctx, a)}
-	case Knock:
+	case planner.Knock:
 		return c.knock(ctx, a)
-	case Leave:
+	case planner.Leave:
 		return c.leave(ctx, a)
-	case UpgradeAgent:
+	case planner.UpgradeAgent:
 		return c.upgradeAgent(ctx, a)
-	case Fail:
+	case planner.Fail:
 		a.Phase.Evidence = &provisionrv1.BootEvidence{Console: c.console(ctx, a), Taken: timestamppb.New(time.Now())}
 	}
 	command, err := c.command(a)
@@ -87,37 +89,37 @@ func (c caller) execute(ctx context.Context, a Action) result {
 }
 
 // command returns the log command for an action that calls no provider or agent.
-func (c caller) command(a Action) (*raftlogv1.Command, error) {
+func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 	switch a.Op {
-	case Create:
+	case planner.Create:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 			Id: newMachineID(), Pool: a.Pool, Index: a.Index, PoolGeneration: a.Generation, Heir: a.AsHeir,
 		}}}, nil
-	case HandOver:
+	case planner.HandOver:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{
 			Slot: fmt.Sprintf("%s-%d", a.Pool, a.Index), Holder: a.Machine, Heir: a.Heir, Reason: a.Reason,
 		}}}, nil
-	case Notice:
+	case planner.Notice:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: &raftlogv1.RecordNotice{Id: a.Machine, Notice: a.Notice}}}, nil
-	case Move, Fail, Identify:
+	case planner.Move, planner.Fail, planner.Identify:
 		return phaseCommand(a.Phase), nil
-	case Release:
+	case planner.Release:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
 			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines,
 		}}}, nil
-	case BeginTurn:
+	case planner.BeginTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 			Id: a.Machine, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
 		}}}, nil
-	case EndTurn:
+	case planner.EndTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
-	case Steer, Publish:
+	case planner.Steer, planner.Publish:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
-	case Expire:
+	case planner.Expire:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
-	case Forget:
+	case planner.Forget:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
-	case Say:
+	case planner.Say:
 		return eventCommand(a.Event), nil
 	}
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
@@ -138,7 +140,7 @@ func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
 }
 
 // prepare finds the provider and waits for a quorum to confirm the leadership.
-func (c caller) prepare(ctx context.Context, a Action) (provider.Provider, error) {
+func (c caller) prepare(ctx context.Context, a planner.Action) (provider.Provider, error) {
 	p, err := c.provider(ctx, a.Provider)
 	if err != nil {
 		return nil, err
@@ -148,8 +150,8 @@ func (c caller) prepare(ctx context.Context, a Action) (provider.Provider, error
 
 // launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
 // verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
-func (c caller) launch(ctx context.Context, a Action) result {
-	ctx, cancel := context.WithTimeout(ctx, LaunchTimeout)
+func (c caller) launch(ctx context.Context, a planner.Action) result {
+	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
 	defer cancel()
 	p, err := c.prepare(ctx, a)
 	if err != nil {
@@ -158,7 +160,7 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	// Reading after the verification ensures that all decisions of earlier leaders are visible.
 	m := c.Store.Read().Machine(a.Machine)
 	deadline := m.GetStatus().GetDeadline()
-	if m.GetStatus().GetPhase() != launching || m.GetStatus().GetAttempt() != a.Attempt || deadline == nil || !time.Now().Before(deadline.AsTime()) {
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_LAUNCHING || m.GetStatus().GetAttempt() != a.Attempt || deadline == nil || !time.Now().Before(deadline.AsTime()) {
 		return result{}
 	}
 	ctx, cancel = context.WithDeadline(ctx, deadline.AsTime())
@@ -175,19 +177,19 @@ func (c caller) launch(ctx context.Context, a Action) result {
 	if err != nil {
 		return c.launchFailed(ctx, m, err)
 	}
-	set := setPhase(m, booting, "the instance was created", deadline.AsTime())
+	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", deadline.AsTime())
 	if c.capabilities.Adopted {
-		set.Failure = obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
+		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
 		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
 	}
 	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
 	switch address := instance.Address.Unmap(); {
 	case !address.IsValid():
 	case assigned && address.String() != m.GetStatus().GetAddress():
-		set = failedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
+		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
 	case !assigned:
 		set.Address = address.String()
-		set.Address6 = address6(instance)
+		set.Address6 = planner.Address6(instance)
 	}
 	// A provider id marks the launch as answered, so it must not be empty.
 	set.ProviderId = cmp.Or(instance.ProviderID, a.Machine)
@@ -203,7 +205,7 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 	r := result{err: err, event: launchDelayed(m, describeError(err))}
 	switch provider.KindOf(err) {
 	case provider.Invalid:
-		set := failedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
+		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
 		// The cached offer may name something that no longer exists, such as a deleted group.
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
 	case provider.NoCapacity, provider.QuotaExceeded:
@@ -236,7 +238,7 @@ func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
 }
 
 // terminate deletes a machine or an orphan at the provider, after checking that the current state still calls for it.
-func (c caller) terminate(ctx context.Context, a Action) error {
+func (c caller) terminate(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	p, err := c.prepare(ctx, a)
@@ -244,7 +246,7 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	if a.Op == Terminate && m.GetStatus().GetPhase() != terminating || a.Op == Reap && liveRecord(m) {
+	if a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING || a.Op == planner.Reap && planner.LiveRecord(m) {
 		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 	}
 	c.Hook(string(a.Op) + ".before")
@@ -253,7 +255,7 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 	if provider.KindOf(err) == provider.NotFound {
 		return nil
 	}
-	if err == nil && a.Op == Reap {
+	if err == nil && a.Op == planner.Reap {
 		return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
 			Message: "terminated at provider " + a.Provider + " an instance that had no machine record"}))
 	}
@@ -261,7 +263,7 @@ func (c caller) terminate(ctx context.Context, a Action) error {
 }
 
 // prune deletes the duplicates of a machine that has been launched.
-func (c caller) prune(ctx context.Context, a Action) error {
+func (c caller) prune(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	p, err := c.prepare(ctx, a)
@@ -269,7 +271,7 @@ func (c caller) prune(ctx context.Context, a Action) error {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	if phase := m.GetStatus().GetPhase(); m == nil || phase == launching || phase == terminating || phase == gone {
+	if phase := m.GetStatus().GetPhase(); m == nil || phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
 		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 	}
 	c.Hook("prune.before")
@@ -283,7 +285,7 @@ func (c caller) prune(ctx context.Context, a Action) error {
 }
 
 // console returns the end of the machine's console; an error becomes part of the evidence.
-func (c caller) console(ctx context.Context, a Action) string {
+func (c caller) console(ctx context.Context, a planner.Action) string {
 	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
 	p, err := c.Providers.Provider(a.Provider)
@@ -302,4 +304,37 @@ func newMachineID() string {
 	var b [10]byte
 	rand.Read(b[:])
 	return "m-" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(b[:]))
+}
+
+// restartTimeout bounds one call of Restart.
+const restartTimeout = 2 * time.Minute
+
+// restart commits the intent to restart a machine, calls the provider, and commits its answer. Whatever the answer is, the machine
+// then has safety.bootDeadline to come back, so a new leader does not restart it while it boots.
+func (c caller) restart(ctx context.Context, a planner.Action) error {
+	call, cancel := context.WithTimeout(ctx, restartTimeout)
+	defer cancel()
+	p, err := c.prepare(call, a)
+	if err != nil {
+		return err
+	}
+	status := c.Store.Read().Machine(a.Machine).GetStatus()
+	if !status.GetRestart().GetSince().AsTime().Equal(a.Since.AsTime()) {
+		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
+	}
+	if err := c.propose(call, restartCommand(&raftlogv1.RecordRestart{Id: a.Machine})); err != nil {
+		return err
+	}
+	c.Hook("restart.before")
+	err = p.Restart(call, a.Machine, status.GetProviderId())
+	c.Hook("restart.called")
+	answer := &raftlogv1.RecordRestart{Id: a.Machine, Accepted: err == nil}
+	if err != nil {
+		answer.Error = err.Error()
+	}
+	return errors.Join(err, c.propose(context.WithoutCancel(ctx), restartCommand(answer)))
+}
+
+func restartCommand(r *raftlogv1.RecordRestart) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordRestart{RecordRestart: r}}
 }

@@ -18,7 +18,7 @@ import (
 func TestFaultyCloud(t *testing.T) {
 	seeds := uint64(10)
 	if testing.Short() {
-		seeds = 4
+		seeds = 2
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

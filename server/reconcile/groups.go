@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,102 +11,19 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
 const (
-	// firewallDrift is the interval at which groups are checked for drift.
-	firewallDrift = 10 * time.Minute
-	// firewallRest batches the changes of a group that other pools' machines cause.
-	firewallRest = 2 * time.Second
 	// groupsInterval is the time between lists of groups, groupsRetry after one that failed.
 	groupsInterval = 5 * time.Minute
 	groupsRetry    = 30 * time.Second
 )
 
-// EnsuredFirewall records a firewall group that this leader has set up.
-type EnsuredFirewall struct {
-	// Hash of the compiled firewall, and the pool that it was compiled from.
-	Hash       string
-	UID        string
-	Generation uint64
-	At         time.Time
-	// firewall is what was set up, and previous what this leader had set up before. Either may be nil.
-	firewall, previous *provider.Firewall
-}
-
-// Groups is one list of a provider's firewall groups.
-type Groups struct {
-	// Known is set if the list is complete.
-	Known   bool
-	Started time.Time
-	// Pools that have a group.
-	Pools []string
-}
-
-// planFirewalls plans to create or update each pool's firewall group, and to delete unused groups.
-func (p *planner) planFirewalls() {
-	for pool := range p.Snapshot.Pools() {
-		name, providerName := pool.GetMetadata().GetName(), state.ProviderName(pool)
-		listing := p.Listings[providerName]
-		if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.usable(p.Snapshot.NetworkOf(pool)) {
-			continue
-		}
-		f := FirewallOf(p.Snapshot, pool, p.Snapshot.NetworkOf(pool))
-		uid, generation := pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
-		hash := firewallHash(uid, f)
-		done, ok := p.Firewalls[name]
-		switch {
-		case !ok || done.UID != uid || done.Generation != generation:
-		case done.Hash != hash && p.due(done.At.Add(firewallRest)):
-		case p.due(done.At.Add(firewallDrift)):
-		default:
-			continue
-		}
-		p.add(Action{
-			Op: EnsureFirewall, Pool: name, Provider: providerName, Generation: generation, Firewall: &f,
-			Ensured: &EnsuredFirewall{Hash: hash, UID: uid, Generation: generation, firewall: &f, previous: done.firewall},
-		})
-	}
-	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
-		for _, pool := range p.Groups[name].Pools {
-			if p.Groups[name].Known && p.groupUnused(name, pool) {
-				p.add(Action{Op: DeleteFirewall, Pool: pool, Provider: name})
-			}
-		}
-	}
-}
-
-// groupUnused reports whether a pool's group can be deleted: the pool has left the provider, and none of its machines can still appear there.
-func (p *planner) groupUnused(providerName, name string) bool {
-	listing := p.Listings[providerName]
-	if !listing.Known || ownsGroup(p.Snapshot, providerName, name) {
-		return false
-	}
-	for m := range p.Snapshot.MachinesOf(name) {
-		if m.GetSpec().GetProvider() != providerName {
-			if _, listed := listing.Instances[m.GetMetadata().GetName()]; listed {
-				return false // The pool's provider shares this account.
-			}
-			continue
-		}
-		if m.GetStatus().GetPhase() != gone || !p.due(m.GetStatus().GetSince().AsTime().Add(listing.Capabilities.SettleWindow)) {
-			return false
-		}
-	}
-	return true
-}
-
-// ownsGroup reports whether the pool exists and uses the provider.
-func ownsGroup(s *state.Snapshot, providerName, name string) bool {
-	pool := s.Pool(name)
-	return pool != nil && state.ProviderName(pool) == providerName
-}
-
 // grouped is the outcome of one list of groups.
 type grouped struct {
 	provider string
-	groups   Groups
+	groups   planner.Groups
 }
 
 // listGroups lists a provider's firewall groups immediately, then at each interval and on request, until ctx ends.
@@ -128,7 +44,7 @@ func (t *term) listGroups(ctx context.Context, name string, kick <-chan struct{}
 			next = groupsRetry
 		}
 		select {
-		case t.results <- result{groups: &grouped{name, Groups{Known: err == nil, Started: started, Pools: pools}}, at: started, err: err}:
+		case t.results <- result{groups: &grouped{name, planner.Groups{Known: err == nil, Started: started, Pools: pools}}, at: started, err: err}:
 		case <-ctx.Done():
 			return
 		}
@@ -164,7 +80,7 @@ func (t *term) recordGroups(g *grouped, err error) {
 }
 
 // groupsOf finds a provider's firewall groups and waits for a quorum to confirm the leadership.
-func (c caller) groupsOf(ctx context.Context, a Action) (provider.FirewallGroups, error) {
+func (c caller) groupsOf(ctx context.Context, a planner.Action) (provider.FirewallGroups, error) {
 	p, err := c.prepare(ctx, a)
 	if err != nil {
 		return nil, err
@@ -177,7 +93,7 @@ func (c caller) groupsOf(ctx context.Context, a Action) (provider.FirewallGroups
 }
 
 // ensureFirewall creates or updates a pool's group. A failure blocks launches, so it is recorded as an event.
-func (c caller) ensureFirewall(ctx context.Context, a Action) result {
+func (c caller) ensureFirewall(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	groups, err := c.groupsOf(ctx, a)
@@ -199,7 +115,7 @@ func (c caller) ensureFirewall(ctx context.Context, a Action) result {
 			Reason: "FirewallFailed", Warning: true, Pool: a.Pool, Message: kindName(err) + ": the firewall group of pool " + a.Pool + ": " + err.Error(),
 		}}
 	}
-	if undone := manualChanges(plan, a.Ensured.previous); err == nil && undone != "" {
+	if undone := manualChanges(plan, a.Ensured.Previous); err == nil && undone != "" {
 		err = c.propose(ctx, eventCommand(&provisionrv1.Event{
 			Reason: "FirewallRepaired", Warning: true, Pool: a.Pool,
 			Message: "the firewall group of pool " + a.Pool + " differed from the manifest: " + undone,
@@ -227,14 +143,14 @@ func manualChanges(plan provider.FirewallPlan, previous *provider.Firewall) stri
 }
 
 // deleteFirewall deletes a group, unless its pool has been recreated.
-func (c caller) deleteFirewall(ctx context.Context, a Action) error {
+func (c caller) deleteFirewall(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	groups, err := c.groupsOf(ctx, a)
 	if err != nil {
 		return err
 	}
-	if ownsGroup(c.Store.Read(), a.Provider, a.Pool) {
+	if planner.OwnsGroup(c.Store.Read(), a.Provider, a.Pool) {
 		return errs.New(errs.Canceled, "the pool exists again: %w", context.Canceled)
 	}
 	c.Hook("delete firewall.before")

@@ -63,11 +63,4 @@ func TestOnlyAFailingHeirHaltsARollout(t *testing.T) {
 			t.Errorf("a healthy rollout of %s halted %d times", took, w.events("RolloutHalted"))
 		}
 	})
-	s := newTurnScene(1, func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge = new(uint32(1)) }).
-		machine(1, readyPhase, func(m *provisionrv1.Machine) { m.Status.Replace = "requested" }).
-		heir(1, provisionrv1.Phase_PHASE_BOOTING, nil)
-	s.view.Machine("m-web-1-heir").BehindSince = epoch
-	if got := s.plan(t, epoch.Add(time.Hour)); len(got) != 1 || got[0] != "steer web: halt: web-1 was not proven within 10m0s" {
-		t.Errorf("with an heir that does not come up: %q", got)
-	}
 }

@@ -7,12 +7,13 @@ import (
 
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // checkListing records the account that a complete listing came from, and returns an error unless absence from it means that a machine
 // is gone. unidentified is set if the provider could not name the account.
-func (c caller) checkListing(ctx context.Context, name string, l Listing, account string, unidentified error) error {
+func (c caller) checkListing(ctx context.Context, name string, l planner.Listing, account string, unidentified error) error {
 	s := c.Store.Read()
 	if account == "" && unidentified == nil || s.FeatureLevel() < state.LevelAccounts {
 		return nil

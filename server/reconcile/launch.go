@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"maps"
 	"net/netip"
 	"slices"
 
@@ -12,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -35,7 +35,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 	if request.Placement != nil {
 		request.Placement.PublicAddresses = nil // The request needs only this machine's address.
 	}
-	request.Labels = labelsOf(s, spec.GetProvider(), m.GetMetadata())
+	request.Labels = planner.LabelsOf(s, spec.GetProvider(), m.GetMetadata())
 	network := s.Network(spec.GetNetwork()).GetSpec()
 	if network == nil {
 		return request, nil
@@ -55,16 +55,6 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 		request.Gateway = cidr.Masked().Addr().Next().String()
 	}
 	return request, nil
-}
-
-// labelsOf returns the labels for an object's cloud resources: the provider's tags, overridden by the object's labels.
-func labelsOf(s *state.Snapshot, providerName string, of *provisionrv1.Metadata) map[string]string {
-	labels := maps.Clone(s.Provider(providerName).GetSpec().GetTags())
-	if labels == nil {
-		return maps.Clone(of.GetLabels())
-	}
-	maps.Copy(labels, of.GetLabels())
-	return labels
 }
 
 // userData renders the user-data of a committed request. Every member renders the same bytes.

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -102,7 +103,7 @@ func New(c Config) (*Loop, error) {
 	c.ChangingInterval = cmp.Or(c.ChangingInterval, 2*time.Second)
 	c.ListTimeout = cmp.Or(c.ListTimeout, 30*time.Second)
 	c.Concurrency = cmp.Or(c.Concurrency, 16)
-	c.OrphanGrace = cmp.Or(c.OrphanGrace, DefaultOrphanGrace)
+	c.OrphanGrace = cmp.Or(c.OrphanGrace, planner.DefaultOrphanGrace)
 	if c.TraceLaunch == nil {
 		c.TraceLaunch = func(context.Context, *provisionrv1.Machine) func(error) { return func(error) {} }
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -244,7 +245,8 @@ func TestCrash(t *testing.T) {
 		t.Fatalf("the scenario has only %d points", len(points))
 	}
 	for n, point := range points {
-		if testing.Short() && slices.Index(points, point) < n {
+		// A short run crashes only between a call and the record of it, once for each kind of call.
+		if testing.Short() && (slices.Index(points, point) < n || !strings.HasSuffix(point, ".called")) {
 			continue
 		}
 		scenario(t, n)

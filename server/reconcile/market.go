@@ -114,7 +114,7 @@ func (k *market) forget(pool string) {
 func (k *market) reopen(providerName string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	deleteIf(k.cooling, func(key string) bool { return strings.HasPrefix(key, providerName+"/") })
+	maps.DeleteFunc(k.cooling, func(key string, _ refusal) bool { return strings.HasPrefix(key, providerName+"/") })
 	maps.DeleteFunc(k.offers, func(_ offerKey, q *quote) bool { return strings.HasPrefix(q.from, providerName+"/") })
 }
 
@@ -124,7 +124,7 @@ func (k *market) prune(deleted func(pool string) bool) {
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.offers, func(key offerKey, _ *quote) bool { return deleted(key.pool) })
 	now := time.Now()
-	deleteIf(k.cooling, func(key string) bool { return !k.cooling[key].until.After(now) })
+	maps.DeleteFunc(k.cooling, func(_ string, r refusal) bool { return !r.until.After(now) })
 }
 
 // choose returns the first choice that is not cooling down. Otherwise the error names all choices, wraps the first refusal, and carries the

@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
 // ensure makes a network usable and commits what the provider adds to it.
-func (c caller) ensure(ctx context.Context, a Action) result {
+func (c caller) ensure(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	p, err := c.prepare(ctx, a)
@@ -74,6 +75,6 @@ func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *
 	return n
 }
 
-func unusable(a Action, err error) *provisionrv1.Event {
+func unusable(a planner.Action, err error) *provisionrv1.Event {
 	return &provisionrv1.Event{Reason: "NetworkUnusable", Warning: true, Message: "network " + a.Network + " cannot be used: " + err.Error()}
 }

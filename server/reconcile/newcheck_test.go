@@ -34,7 +34,7 @@ func TestChangeBringsItsCheck(t *testing.T) {
 				Check: func(w *reconciletest.World) {
 					away := 0
 					for m := range w.Read().MachinesOf("web") {
-						if m.GetStatus().GetPhase() != readyPhase {
+						if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 							away++
 						}
 					}

@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"fmt"
+	"maps"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -47,8 +49,5 @@ func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 // forgetRefusals drops a provider's capacity refusals and the back-off that they caused.
 func (t *term) forgetRefusals(providerName string) {
 	t.market.reopen(providerName)
-	deleteIf(t.retries, func(key string) bool {
-		a := t.retries[key].action
-		return a.Op == Begin && a.Provider == providerName
-	})
+	maps.DeleteFunc(t.retries, func(_ string, r retry) bool { return r.action.Op == planner.Begin && r.action.Provider == providerName })
 }

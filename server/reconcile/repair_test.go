@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -26,13 +27,13 @@ type silence struct {
 	id string
 	// cut is set while that agent is silent, and ports is what its machine answers.
 	cut   atomic.Bool
-	ports atomic.Pointer[reconcile.Knocking]
+	ports atomic.Pointer[planner.Knocking]
 }
 
 func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := &silence{world: w}
-		s.ports.Store(&reconcile.Knocking{Open: []uint32{80}, ByPeer: true})
+		s.ports.Store(&planner.Knocking{Open: []uint32{80}, ByPeer: true})
 		w.Loop = func(c *reconcile.Config) {
 			c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
 				k := s.ports.Load()
@@ -53,7 +54,8 @@ func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
 }
 
 func (s *silence) status() *provisionrv1.MachineStatus { return s.Read().Machine(s.id).GetStatus() }
-func (s *silence) replaced() bool                      { return s.Read().Slot("web-1").GetHolder() != s.id }
+
+func (s *silence) replaced() bool { return s.Read().Slot("web-1").GetHolder() != s.id }
 
 func (s *silence) restarts() (n int) {
 	s.cloud.Change(s.id, func(i *providertest.Instance) bool { n = i.Restarts; return false })
@@ -164,7 +166,7 @@ func TestRefusedRestartCostsNoLivingMachine(t *testing.T) {
 		if !strings.Contains(evidence, "ec2:RebootInstances") || s.events("RestartFailed") == 0 || !s.status().GetStillServes() {
 			t.Errorf("got %v, want it serving, with the refusal in its failure and an event", s.status())
 		}
-		s.ports.Store(&reconcile.Knocking{ByPeer: true})
+		s.ports.Store(&planner.Knocking{ByPeer: true})
 		time.Sleep(10 * time.Minute)
 		s.is(t, "without a sign of life", 0, true)
 	})
@@ -188,23 +190,8 @@ func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
 	}
 }
 
-func TestServingMachineIsRestartedWithinTheBudget(t *testing.T) {
-	now := epoch.Add(time.Hour)
-	for other, want := range map[provisionrv1.Phase]bool{readyPhase: true, provisionrv1.Phase_PHASE_DEGRADED: false} {
-		s := newTurnScene(2, func(*provisionrv1.PoolSpec) {})
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelFailures})
-		s.machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
-			m.Status.ProvenGeneration, m.Status.StillServes = 1, true
-		}).silent(1, epoch).machine(2, other, nil)
-		s.tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-2"}, Pool: "web", Index: 2, Holder: "m-web-2", Served: true})
-		if got := strings.Join(s.plan(t, now), "\n"); strings.Contains(got, "restart m-web-1") != want {
-			t.Errorf("beside a machine that is %s: planned %q, want a restart: %v", other, got, want)
-		}
-	}
-}
-
 func TestSilenceEmptiesNoName(t *testing.T) {
-	for name, ports := range map[string]reconcile.Knocking{
+	for name, ports := range map[string]planner.Knocking{
 		"peers get no answer":       {ByPeer: true},
 		"an opened port is refused": {Refused: []uint32{80}, ByPeer: true},
 	} {

@@ -3,18 +3,21 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/scaling"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // result is the outcome of an action or a list.
 type result struct {
-	action  Action
+	action  planner.Action
 	listing *listed
 	groups  *grouped
 	at      time.Time
@@ -28,9 +31,9 @@ type result struct {
 	// health is the result of Examine.
 	health *change.Health
 	// knocking is the result of Knock.
-	knocking *Knocking
+	knocking *planner.Knocking
 	// survey and history are the results of Survey and Autoscale.
-	survey  *JobSurvey
+	survey  *planner.JobSurvey
 	history scaling.History
 	// event to record.
 	event *provisionrv1.Event
@@ -48,7 +51,7 @@ func (t *term) recordResult(r result) {
 	}
 	delete(t.inFlight, r.action.Key())
 	t.recordObstacle(r.action, r.err)
-	if r.action.Op == Launch {
+	if r.action.Op == planner.Launch {
 		t.recordLaunch(r)
 	}
 	t.updateAccount(r)
@@ -56,7 +59,7 @@ func (t *term) recordResult(r result) {
 		t.scheduleRetry(r)
 		return
 	}
-	delete(t.retries, r.action.retryKey())
+	delete(t.retries, retryKey(r.action))
 	t.recordSuccess(r)
 }
 
@@ -64,7 +67,7 @@ func (t *term) recordResult(r result) {
 func (t *term) recordLaunch(r result) {
 	known := t.Machine(r.action.Machine)
 	// Only a refusal of the first call proves that nothing was created: an earlier call that failed may have had an effect.
-	if firstCall := t.retries[r.action.retryKey()].failures == 0; !(r.refused && firstCall) {
+	if firstCall := t.retries[retryKey(r.action)].failures == 0; !(r.refused && firstCall) {
 		known.LaunchEnded = r.at
 	}
 	if r.refused {
@@ -79,46 +82,46 @@ func (t *term) recordLaunch(r result) {
 // recordSuccess remembers the effects of an action that the replicated state does not show.
 func (t *term) recordSuccess(r result) {
 	switch a := r.action; a.Op {
-	case Begin:
+	case planner.Begin:
 		known := t.Machine(a.Machine)
 		known.Refused = 0
 		// Before a later attempt, another leader may have made a call that is still in flight.
 		if a.Attempt == 1 {
 			known.OwnLaunch, known.LaunchEnded = true, time.Time{}
 		}
-	case Terminate:
+	case planner.Terminate:
 		t.Machine(a.Machine).Terminated = r.at
-	case Prune:
+	case planner.Prune:
 		t.Machine(a.Machine).Pruned = r.at
-	case Leave:
+	case planner.Leave:
 		t.Machine(a.Machine).Left = r.at
-	case UpgradeAgent:
+	case planner.UpgradeAgent:
 		t.Machine(a.Machine).Upgraded = r.at
-	case Reboot:
+	case planner.Reboot:
 		if !a.Later {
 			t.Machine(a.Machine).RebootAsked = r.at
 		}
-	case Ensure:
+	case planner.Ensure:
 		t.Ensured[a.Network] = r.generation
-	case Knock:
+	case planner.Knock:
 		known := t.Machine(a.Machine)
 		known.Knocking, known.Knocked = r.knocking, r.at
-	case Publish:
+	case planner.Publish:
 		t.Published[a.Pool] = r.at
-	case Examine:
+	case planner.Examine:
 		t.Health[a.Pool] = *r.health
-	case Survey:
+	case planner.Survey:
 		t.Surveys[a.Pool] = *r.survey
-	case Autoscale:
-		t.Sizings[a.Pool] = Sizing{At: r.at, History: r.history}
-	case EnsureFirewall:
+	case planner.Autoscale:
+		t.Sizings[a.Pool] = planner.Sizing{At: r.at, History: r.history}
+	case planner.EnsureFirewall:
 		done := *a.Ensured
 		done.At = r.at
 		if t.Firewalls[a.Pool].UID != done.UID {
 			t.market.forget(a.Pool) // the offer may name an earlier group
 		}
 		t.Firewalls[a.Pool] = done
-	case DeleteFirewall:
+	case planner.DeleteFirewall:
 		delete(t.Firewalls, a.Pool)
 	}
 }
@@ -131,10 +134,10 @@ func (t *term) updateAccount(r result) {
 	}
 	t.trackAuthorization(account, r.action.Op, r.err)
 	switch r.action.Op {
-	case Launch, Terminate, Reap, Prune:
+	case planner.Launch, planner.Terminate, planner.Reap, planner.Prune:
 		nudge(account.kick)
-	case DeleteFirewall:
-		account.groups = Groups{}
+	case planner.DeleteFirewall:
+		account.groups = planner.Groups{}
 		nudge(account.regroup)
 	}
 	if kind := provider.KindOf(r.err); kind == provider.RateLimited || kind == provider.Unauthorized {
@@ -144,10 +147,10 @@ func (t *term) updateAccount(r result) {
 
 // scheduleRetry backs off a failed action. Only its first failure becomes an event.
 func (t *term) scheduleRetry(r result) {
-	a, key := r.action, r.action.retryKey()
+	a, key := r.action, retryKey(r.action)
 	failures := t.retries[key].failures + 1
 	base, limit := retryBounds(r.err)
-	wait := max(provider.AfterOf(r.err), backoff(failures, base, limit))
+	wait := max(provider.AfterOf(r.err), planner.Backoff(failures, base, limit))
 	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
 	if r.event != nil && failures == 1 {
 		t.queueEvent(r.event)
@@ -176,16 +179,16 @@ const showAfterFailures = 5
 
 // recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its text may
 // differ each time.
-func (t *term) recordObstacle(a Action, err error) {
-	if a.Op != Ensure && a.Op != EnsureFirewall && a.Op != Begin {
+func (t *term) recordObstacle(a planner.Action, err error) {
+	if a.Op != planner.Ensure && a.Op != planner.EnsureFirewall && a.Op != planner.Begin {
 		return
 	}
 	key := a.Key()
 	_, known := t.Blocked[key]
 	switch {
-	case err == nil, a.Op == Begin && lasting(err): // beginFailed has already set the machine's reason.
+	case err == nil, a.Op == planner.Begin && lasting(err): // beginFailed has already set the machine's reason.
 		delete(t.Blocked, key)
-	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == Begin && t.retries[a.retryKey()].failures < showAfterFailures:
+	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == planner.Begin && t.retries[retryKey(a)].failures < showAfterFailures:
 	default:
 		t.Blocked[key] = err.Error()
 	}
@@ -206,4 +209,14 @@ func (t *term) queueEvent(e *provisionrv1.Event) {
 	if len(t.pendingEvents) < maxProposals {
 		t.pendingEvents = append(t.pendingEvents, e)
 	}
+}
+
+// retryKey is the same for actions that share a back-off.
+func retryKey(a planner.Action) string {
+	key := a.Key() + "/" + string(a.Op) + "/" + state.PhaseName(a.Phase.GetTo())
+	if a.Attempt != 0 {
+		// Each attempt has its own back-off.
+		key += fmt.Sprintf("/%d", a.Attempt)
+	}
+	return key
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -28,7 +29,7 @@ const (
 // term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
 type term struct {
 	*Loop
-	Memory
+	planner.Memory
 	workers sync.WaitGroup
 	market  *market
 	// results is read whenever the term does not plan; its senders give up when the term ends.
@@ -40,8 +41,6 @@ type term struct {
 	inFlight map[string]work
 	retries  map[string]retry
 	recorded map[string]time.Time
-	// observed is when Presence was last updated.
-	observed time.Time
 	// demands are those of the last plan, by provider.
 	demands map[string]demand
 	// pendingEvents are recorded with the next plan.
@@ -50,20 +49,20 @@ type term struct {
 
 // work is an action in flight.
 type work struct {
-	action Action
+	action planner.Action
 	cancel context.CancelFunc
 }
 
 // retry is when a failed action may be tried again.
 type retry struct {
-	action   Action
+	action   planner.Action
 	failures int
 	at       time.Time
 }
 
 func newTerm(l *Loop) *term {
 	return &term{
-		Loop: l, Memory: NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16), knocks: make(chan struct{}, maxKnocks),
+		Loop: l, Memory: planner.NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16), knocks: make(chan struct{}, maxKnocks),
 		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }
@@ -82,12 +81,12 @@ func (t *term) run(ctx context.Context) error {
 		start := time.Now()
 		snapshot := t.Store.Read()
 		t.syncAccounts(ctx, snapshot)
-		t.trackProgress(snapshot, start)
-		t.trackPresence(snapshot, start)
-		t.forgetDeleted(snapshot)
-		actions, wake := Plan(t.view(snapshot), start)
+		connected, complete := t.Sessions.Connected()
+		t.Observe(snapshot, t.desiredHashIn(snapshot), connected, complete, start)
+		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
+		actions, wake := planner.Plan(t.view(snapshot), start)
 		for _, e := range t.pendingEvents {
-			actions = append(actions, Action{Op: Say, Event: e})
+			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
 		}
 		t.pendingEvents = nil
 		wake = t.dispatch(ctx, actions, wake)
@@ -137,9 +136,9 @@ func (t *term) pause(ctx context.Context, timer *time.Timer, d time.Duration) (s
 	}
 }
 
-func (t *term) view(s *state.Snapshot) View {
-	listings, groups, unauthorized := make(map[string]Listing, len(t.accounts)), map[string]Groups{}, map[string]string{}
-	unanswered := map[string]Unanswered{}
+func (t *term) view(s *state.Snapshot) planner.View {
+	listings, groups, unauthorized := make(map[string]planner.Listing, len(t.accounts)), map[string]planner.Groups{}, map[string]string{}
+	unanswered := map[string]planner.Unanswered{}
 	for name, a := range t.accounts {
 		listings[name], groups[name] = a.listing, a.groups
 		if why := a.refused[listOp]; why != "" {
@@ -149,9 +148,13 @@ func (t *term) view(s *state.Snapshot) View {
 			unanswered[name] = a.failing
 		}
 	}
-	return View{
+	return planner.View{
 		Snapshot: s, Memory: t.Memory, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
 		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, LaunchAhead: 4 * t.Concurrency, OrphanGrace: t.OrphanGrace,
-		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
+		DesiredHash: t.desiredHashIn(s),
 	}
+}
+
+func (t *term) desiredHashIn(s *state.Snapshot) func(machineID string) string {
+	return func(id string) string { return t.DesiredHash(s, id) }
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -162,7 +163,7 @@ func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 }
 
 func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
-	var answer atomic.Pointer[reconcile.Knocking]
+	var answer atomic.Pointer[planner.Knocking]
 	c := reconciletest.Config{Loop: func(c *reconcile.Config) {
 		c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
 			k := answer.Load()
@@ -177,14 +178,14 @@ func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
 		w.Break(func(slot string) bool { return slot == "web-2" })
 		for _, step := range []struct {
 			name   string
-			answer reconcile.Knocking
+			answer planner.Knocking
 			serves bool
 		}{
-			{"the service answers", reconcile.Knocking{Open: []uint32{80}, Refused: []uint32{443, 7446}, ByPeer: true}, true},
-			{"it has stopped too", reconcile.Knocking{Open: []uint32{22}, Refused: []uint32{80, 443}, ByPeer: true}, false},
-			{"its ports are behind the firewall", reconcile.Knocking{Refused: []uint32{7446}, ByPeer: true}, true},
-			{"its peers get no answer", reconcile.Knocking{ByPeer: true}, false},
-			{"only the servers get none", reconcile.Knocking{}, true},
+			{"the service answers", planner.Knocking{Open: []uint32{80}, Refused: []uint32{443, 7446}, ByPeer: true}, true},
+			{"it has stopped too", planner.Knocking{Open: []uint32{22}, Refused: []uint32{80, 443}, ByPeer: true}, false},
+			{"its ports are behind the firewall", planner.Knocking{Refused: []uint32{7446}, ByPeer: true}, true},
+			{"its peers get no answer", planner.Knocking{ByPeer: true}, false},
+			{"only the servers get none", planner.Knocking{}, true},
 		} {
 			answer.Store(&step.answer)
 			time.Sleep(45 * time.Second)

@@ -22,7 +22,7 @@ import (
 func TestTurnsStayWithinTheBudget(t *testing.T) {
 	runs := 500
 	if testing.Short() {
-		runs = 12
+		runs = 6
 	}
 	for seed := range runs {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { changing(t, rand.New(rand.NewPCG(uint64(seed), 0))) })

@@ -1,0 +1,254 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// planRollout turns the steps that package change plans for the pool into actions.
+func (b *budget) planRollout(p *planner) {
+	plan := b.rolloutInput(p).Plan(p.now)
+	if !plan.Wake.IsZero() {
+		p.due(plan.Wake)
+	}
+	name, generation := b.pool.GetMetadata().GetName(), b.pool.GetMetadata().GetGeneration()
+	if plan.Held != "" {
+		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
+	}
+	b.publishWait(p, plan.Wait)
+	steer := func(s *raftlogv1.SteerRollout) {
+		s.Pool, s.Generation = name, generation
+		p.add(Action{Op: Steer, Pool: name, Steer: s})
+	}
+	for _, s := range plan.Steps {
+		switch s.Op {
+		case change.Begin:
+			b.interrupt(p, s)
+		case change.End:
+			p.add(Action{Op: EndTurn, Machine: s.Machine, Pool: name, Since: p.Snapshot.Machine(s.Machine).GetStatus().GetTurn().GetSince()})
+		case change.Release:
+			p.add(Action{Op: Release, Pool: name, Generation: generation, Machines: s.Machines})
+		case change.Halt:
+			steer(&raftlogv1.SteerRollout{Halted: &s.Reason, Failed: s.Slot, Failure: s.Failure})
+		case change.Resume:
+			steer(&raftlogv1.SteerRollout{Halted: new(string)})
+		case change.Undo:
+			p.add(Action{Op: Undo, Pool: name, Generation: generation, Undo: &provisionrv1.Undo{Reason: s.Reason, Slot: s.Slot, Failure: s.Failure}})
+		case change.Resize:
+			steer(&raftlogv1.SteerRollout{Members: &s.Members})
+		case change.Done:
+			steer(&raftlogv1.SteerRollout{Done: true})
+		case change.Ask:
+			p.add(Action{Op: Examine, Pool: name})
+		}
+	}
+}
+
+// rewordAfter is the least time before a wait is published again only because its words have changed.
+const rewordAfter = 10 * time.Second
+
+// publishWait plans to store why the pool's change is held back, so that every server can say so. wait may be nil.
+func (b *budget) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
+	name, before := b.pool.GetMetadata().GetName(), b.pool.GetRollout().GetWait()
+	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
+	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
+		return
+	}
+	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
+		Pool: name, Generation: b.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
+	}})
+}
+
+// interrupt starts a machine's turn: a replacement, a reboot or a change in place.
+func (b *budget) interrupt(p *planner, s change.Step) {
+	m := p.Snapshot.Machine(s.Machine)
+	switch s.Kind {
+	case change.Replace:
+		p.removeMachine(b, m, "replaced: "+s.Reason, true)
+	case change.Reboot:
+		a := Action{
+			Op: Reboot, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
+			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
+		}
+		if a.Later {
+			a.Deadline = a.Deadline.Add(maxDrain + leaveWithin(b.pool.GetSpec().GetRollout()))
+		}
+		p.add(a)
+	default:
+		p.add(Action{Op: BeginTurn, Pool: b.pool.GetMetadata().GetName(), Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
+	}
+}
+
+// rolloutInput builds the input for package change.
+func (b *budget) rolloutInput(p *planner) change.Pool {
+	c := b.rollout
+	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
+	c.Done = c.Done || !p.hasTurns
+	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
+	for s := range b.view.Slots() {
+		if s.Member {
+			c.Slots = append(c.Slots, b.rolloutSlot(p, s, proven))
+		}
+	}
+	for _, m := range b.leavers {
+		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
+			c.Leaver = m.GetSpec().GetSlot()
+		}
+	}
+	return c
+}
+
+// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
+// the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
+// too, unless the settled generation is itself unproven.
+func (b *budget) generationOf(index uint32) uint64 {
+	r := b.rollout
+	fails := func(index uint32) bool { return b.failures[try{index, r.Settled}] > 0 }
+	switch {
+	case r.Settled == r.Generation, r.Halted != "":
+	case b.tried[index], fails(index) && r.Unproven[r.Settled]:
+		return r.Generation
+	case !fails(index), r.Paused != "":
+	case !r.NeedsApproval():
+		return r.Generation
+	case len(b.tried) == 0:
+		// The first of the failing slots stands in for the first wave.
+		for s := range b.view.Slots() {
+			if s.Index < index && s.Member && !s.Ready && fails(s.Index) {
+				return r.Settled
+			}
+		}
+		return r.Generation
+	}
+	return r.Settled
+}
+
+// withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
+func (b *budget) withholdsReplacement(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReplace() == "" && b.rollout.Withholds(b.view.Slot(m.GetSpec().GetIndex()))
+}
+
+// allUpToDate reports whether every member of the pool is up to date and none has a turn.
+func (b *budget) allUpToDate(p *planner) bool {
+	return !slices.ContainsFunc(b.rolloutInput(p).Slots, func(s change.Slot) bool { return !s.AtRest || s.Turn != nil })
+}
+
+// rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
+func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) change.Slot {
+	out, m := change.Slot{Slot: view}, view.Holder
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	if phase := status.GetPhase(); phase < converging || phase > unreachable {
+		// A rollout waits for a machine that is coming up or leaving, and leaves its failures to the repair.
+		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(view.Index), 0, nil, nil, false
+		return out
+	}
+	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
+	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, b.watched[id]
+	if f, diagnosed := p.failures[id]; diagnosed {
+		out.Failure = f
+	}
+	if w, ok := p.works[id]; ok && w.Settles {
+		// Check results from before the workflow step ended are stale.
+		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
+	}
+	if !p.hasTurns {
+		out.Proven = out.Wanted // This feature level does not record proven generations.
+	}
+	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
+	if !settled && (!p.hasTurns || out.IgnoresTurns) {
+		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
+	}
+	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
+	if !p.busy[id] && (out.Ready || status.GetPhase() == degraded) {
+		out.Want = b.want(p, s)
+	}
+	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
+	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
+	out.AtRest = view.Ready && settled && !pending
+	if s.outdated != "" && b.failures[try{view.Index, out.Wanted}] == 0 {
+		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
+		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
+	} else if !out.AtRest {
+		out.Behind = known.BehindSince
+	}
+	return out
+}
+
+// watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
+// to a first wave and has started a service, which may yet crash.
+func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
+	id, policy := m.GetMetadata().GetName(), b.pool.GetSpec().GetRollout()
+	known := p.recall(id)
+	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(b.pool, m) {
+		return false
+	}
+	if b.firstWave == nil {
+		proven := 0
+		for s := range b.view.Slots() {
+			if s.Proven == b.pool.GetMetadata().GetGeneration() {
+				proven++
+			}
+		}
+		b.firstWave = new(proven < change.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
+	}
+	until := cmp.Or(known.SteadySince, p.now).Add(change.Watch(policy))
+	if !*b.firstWave || p.due(until) {
+		return false
+	}
+	b.watched[id] = until
+	return true
+}
+
+// want returns the interruption that a slot's machine needs, if any.
+func (b *budget) want(p *planner, s *slot) change.Want {
+	m := s.holder
+	status := m.GetStatus()
+	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
+		return wantOf(w, m)
+	}
+	if why := p.outdated(b, m); why != "" {
+		// A machine that is not ready is left to repair, and one that gets an heir waits for it.
+		if status.GetPhase() != ready || s.heir != nil || s.outdated != "" || s.noticed != "" {
+			return change.Want{}
+		}
+		return change.Want{Kind: change.Replace, Reason: why}
+	}
+	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
+		return change.Want{Kind: change.InPlace, Reason: firstOf(waits)}
+	}
+	if why := b.mustReboot(p, m); why != "" {
+		return change.Want{Kind: change.Reboot, Reason: why}
+	}
+	return change.Want{}
+}
+
+// wantOf returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
+func wantOf(w state.Work, m *provisionrv1.Machine) change.Want {
+	reason := fmt.Sprintf("step %s of run %s", w.Step.GetName(), w.Run.GetMetadata().GetName())
+	switch {
+	case w.Action == "reboot" && w.Machine.GetBootId() == m.GetStatus().GetAgent().GetBootId():
+		return change.Want{Kind: change.Reboot, Reason: reason}
+	case w.Action == "replace":
+		return change.Want{Kind: change.Replace, Reason: reason}
+	}
+	return change.Want{Kind: change.InPlace, Reason: reason}
+}
+
+// firstOf returns the first item, and notes whether there are more.
+func firstOf(all []string) string {
+	if len(all) == 1 {
+		return all[0]
+	}
+	return all[0] + ", and more"
+}

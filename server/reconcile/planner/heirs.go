@@ -1,0 +1,206 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// nameProofs are the assumptions that an heir cannot prove until it holds the slot's name.
+var nameProofs = []string{"dns.forward", "dns.reverse"}
+
+// slot describes the machines at one index of a pool.
+type slot struct {
+	// holder has the slot's name and heir will take it over. Either may be nil.
+	holder, heir *provisionrv1.Machine
+	// leaving counts the slot's earlier machines that still exist.
+	leaving int
+	// noticed and outdated are the reasons why the holder needs an heir.
+	noticed, outdated string
+	// prepared is set if the heir has nothing left to prove but the name.
+	prepared bool
+}
+
+// living reports whether the heir can still become ready.
+func (s *slot) living() bool {
+	switch s.heir.GetStatus().GetPhase() {
+	case pending, launching, booting, joining, converging:
+		return s.heir.GetMetadata().GetDeleted() == nil && s.heir.GetStatus().GetQuarantined() == ""
+	}
+	return false
+}
+
+// checkNeedsHeir sets s.noticed and s.outdated if the slot's holder needs an heir.
+func (p *planner) checkNeedsHeir(b *budget, s *slot) {
+	if s.holder == nil || holdsExclusives(b.pool, s.holder) {
+		return
+	}
+	if notice := s.holder.GetStatus().GetNotice(); provider.TakesAway(notice) && b.safety.repair {
+		if at := notice.GetAt(); at == nil || p.due(at.AsTime().Add(-noticeAhead)) {
+			s.noticed = "the provider announces " + notice.GetKind()
+		}
+	}
+	if b.safety.maxSurge > 0 {
+		// Keep an existing heir even while its holder is unreachable.
+		if phase := s.holder.GetStatus().GetPhase(); phase == ready || phase == degraded || s.heir != nil {
+			s.outdated = p.outdated(b, s.holder)
+		}
+	}
+}
+
+// serves reports whether the holder is in service or could recover by itself.
+func (s *slot) serves() bool {
+	switch s.holder.GetStatus().GetPhase() {
+	case failed, draining, terminating:
+		return false
+	}
+	return s.holder.GetMetadata().GetDeleted() == nil
+}
+
+// handOver plans that the heir of a slot becomes its holder.
+func (p *planner) handOver(s *slot, reason string) {
+	spec := s.holder.GetSpec()
+	p.add(Action{
+		Op: HandOver, Pool: spec.GetPool(), Index: spec.GetIndex(), Machine: s.holder.GetMetadata().GetName(),
+		Heir: s.heir.GetMetadata().GetName(), Reason: reason,
+	})
+}
+
+// planHeir plans the next step of a slot's heir.
+func (p *planner) planHeir(b *budget, s *slot) {
+	m, status := s.heir, s.heir.GetStatus()
+	if s.serves() && s.noticed == "" && s.outdated == "" {
+		p.move(m, p.exitPhase(b, m), "this replacement is no longer needed", time.Time{})
+		return
+	}
+	if !s.serves() && s.living() {
+		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
+		if s.holder.GetMetadata().GetDeleted() != nil {
+			why = "its machine was deleted"
+		}
+		p.handOver(s, why)
+	}
+	switch status.GetPhase() {
+	case pending:
+		p.beginLaunch(b, m)
+	case launching:
+		p.launch(b, m)
+	case booting, joining:
+		p.planStartup(b, m)
+	case converging:
+		if p.prepared(b, m) {
+			s.prepared = true
+			return
+		}
+		p.planStartup(b, m)
+	case unreachable:
+		seen, known := p.Presence[m.GetMetadata().GetName()]
+		switch {
+		case seen.Connected:
+			p.move(m, converging, "the agent is back", p.now.Add(b.safety.convergeDeadline))
+		case known && p.due(seen.SilentSince.Add(b.safety.silentAfter)) && p.outageHold(b, m) == "":
+			p.move(m, terminating, "the agent of this replacement is silent", time.Time{})
+		}
+	case failed:
+		b.replaceFailed(p, m)
+	default:
+		p.move(m, terminating, "an heir cannot be "+state.PhaseName(status.GetPhase()), time.Time{})
+	}
+}
+
+// prepared reports whether an heir can take over: its agent is connected and has converged, and all its own proofs hold except
+// nameProofs.
+func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	if !p.Presence[id].Connected || p.outdated(b, m) != "" || p.duplicated(m) || !p.converged(m) {
+		return false
+	}
+	own := 0
+	for proof := range p.Snapshot.Proofs(id) {
+		if proof.GetObserver() != id || slices.Contains(nameProofs, proof.GetAssumption()) {
+			continue
+		}
+		if poolview.Objection(proof, b.pool.GetSpec().GetVerify().GetUnprovable()) != nil {
+			return false
+		}
+		own++
+	}
+	return own > 0
+}
+
+// planHeirs plans to create heirs and to hand slots over to them. Heirs for machines that the provider will reclaim count against
+// maxUnavailable, but one is always allowed. Other heirs count against maxSurge.
+func (b *budget) planHeirs(p *planner) {
+	announced, surge := 0, 0
+	for index, s := range b.slots {
+		surge += s.leaving
+		switch {
+		case s.heir == nil:
+		case s.noticed != "":
+			announced++
+			b.countReplacement(index)
+		default:
+			surge++
+		}
+	}
+	held := 0
+	for number := range state.Numbers(b.pool) {
+		s := b.slots[number]
+		switch {
+		case s == nil || s.holder == nil || !s.serves():
+		case s.heir != nil:
+			b.promoteHeir(p, s)
+		case s.noticed != "" && announced > 0 && !b.view.Budget.MayReplace():
+			held++
+		case s.noticed != "":
+			announced++
+			b.countReplacement(number)
+			b.makeHeir(p, number)
+		case s.outdated != "" && surge < b.safety.maxSurge:
+			surge++
+			b.makeHeir(p, number)
+		}
+	}
+	if held > 0 {
+		p.warn("RepairHeld", b.pool.GetMetadata().GetName(), nil, fmt.Sprintf(
+			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", b.safety.maxUnavailable))
+	}
+}
+
+func (b *budget) makeHeir(p *planner, index uint32) {
+	p.add(Action{
+		Op: Create, Pool: b.pool.GetMetadata().GetName(), Index: index, Generation: state.Wanted(b.pool, b.slots[index].holder), AsHeir: true,
+	})
+}
+
+// promoteHeir hands a slot over to a prepared heir. The slot is unavailable until the name is proven, so this needs room in the budget,
+// unless the holder is being reclaimed or is not ready anyway.
+func (b *budget) promoteHeir(p *planner, s *slot) {
+	if !s.prepared {
+		return
+	}
+	switch {
+	case s.noticed != "":
+		p.handOver(s, s.noticed)
+	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(b.pool) && !p.stopped(s.holder):
+		// A pause is how an operator keeps a silent machine.
+	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):
+		p.handOver(s, s.outdated)
+	case b.view.Budget.MayHandOver() && b.mayHandOver(p, s):
+		b.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
+		p.handOver(s, s.outdated)
+	}
+}
+
+// mayHandOver reports whether the rollout lets an heir replace a ready machine. The slot that halted it may proceed, because its
+// recovery is what resumes the rollout.
+func (b *budget) mayHandOver(p *planner, s *slot) bool {
+	r := b.pool.GetRollout()
+	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
+		b.view.Health() == ""
+}

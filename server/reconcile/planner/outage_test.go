@@ -1,0 +1,31 @@
+package planner_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// TestDeadMachineToReboot: to ask a dead machine to boot again does not put its repair off; one that agreed has its time.
+func TestDeadMachineToReboot(t *testing.T) {
+	now := epoch.Add(10 * time.Minute)
+	for name, tt := range map[string]struct {
+		asked time.Duration
+		want  []string
+	}{
+		"asked when it was dead": {-time.Minute, []string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running"}},
+		"asked, then silent":     {-4 * time.Minute, nil},
+	} {
+		s := newRebootScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
+			m.Status.Since = timestamppb.New(now.Add(-150 * time.Second))
+			m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(tt.asked)), Deadline: timestamppb.New(now.Add(5 * time.Minute))}
+		}).silent(1, now.Add(-3*time.Minute)).down(1)
+		if got := s.plan(t, now); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
+	}
+}

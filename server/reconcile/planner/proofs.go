@@ -1,0 +1,247 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"math/bits"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// verdict summarizes the proofs about a machine.
+type verdict int
+
+const (
+	// waiting: evidence is missing.
+	waiting verdict = iota
+	// proven: every assumption holds, for the machine itself and for at least one live peer if there is one.
+	proven
+	// refuted: an assumption does not hold.
+	refuted
+	// unmet: a check that a newer generation adds fails. The machine stays in service.
+	unmet
+)
+
+// opinion is a peer's objection to a machine. bad is nil if it has none.
+type opinion struct {
+	observer string
+	bad      *provisionrv1.Failure
+}
+
+// judge weighs the newest proofs about a machine, and returns the objection unless it is proven. Agents report changes only, so a proof
+// stands until its observer reports another outcome, whatever desired state it was made under.
+func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
+	v, objection, peers := p.judgeOwn(pool, m)
+	if v != proven {
+		return v, objection
+	}
+	id := m.GetMetadata().GetName()
+	slices.SortFunc(peers, func(a, b opinion) int { return cmp.Compare(a.observer, b.observer) })
+	for _, o := range peers {
+		peer := p.holders[o.observer]
+		switch {
+		case !p.live(peer):
+		case o.bad == nil:
+			return proven, nil
+		case objection == nil && !p.missedAgent(id, o.bad) && !p.predatesRules(m, o.bad):
+			objection = o.bad
+			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
+		}
+	}
+	live := p.livePeers()
+	if p.live(p.holders[id]) {
+		live--
+	}
+	switch {
+	case live == 0:
+		return proven, nil
+	case objection != nil:
+		return refuted, objection
+	}
+	return waiting, notYet("no peer has proven it yet")
+}
+
+// missedAgent reports whether a peer's objection may only mean that the machine's agent, which answers peers, was not running. After
+// the agent's return, the peer gets the time that it may take to try again.
+func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
+	seen, known := p.Presence[id]
+	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
+}
+
+// expectsOtherRules reports whether a peer's proof holds a machine to a firewall or VPN that only one of the two has so far. That is
+// how every first wave of such a change looks from outside.
+func (p *planner) expectsOtherRules(proof *provisionrv1.Proof, m *provisionrv1.Machine) bool {
+	observer := p.Snapshot.Machine(proof.GetObserver())
+	return proof.GetAssumption() != "peer.dns" && observer != nil && p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
+}
+
+// predatesRules reports whether a peer's objection may be to the rules that a machine has just replaced. The peer gets the time that it
+// may take to try again.
+func (p *planner) predatesRules(m *provisionrv1.Machine, objection *provisionrv1.Failure) bool {
+	changed := m.GetStatus().GetAgent().GetReported().AsTime()
+	return p.otherRules(m, m.GetStatus().GetProvenGeneration()) && objection.GetSince().AsTime().Before(changed) && !p.due(changed.Add(peerRetry))
+}
+
+// otherRules reports whether a generation of a machine's pool has another firewall or VPN than the machine has now.
+func (p *planner) otherRules(m *provisionrv1.Machine, generation uint64) bool {
+	pool := p.Snapshot.Pool(m.GetSpec().GetPool())
+	has, other := p.Snapshot.PoolAt(pool, m.GetStatus().GetAgent().GetPoolGeneration()).GetSpec(), p.Snapshot.PoolAt(pool, generation).GetSpec()
+	return !proto.Equal(has.GetFirewall(), other.GetFirewall()) || has.GetVpn().GetName() != other.GetVpn().GetName()
+}
+
+// peerRetry exceeds the longest interval at which an agent repeats a proof that fails.
+const peerRetry = 70 * time.Second
+
+// notYet is the objection to a machine of which a proof is missing.
+func notYet(what string) *provisionrv1.Failure {
+	return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Cause: what}
+}
+
+// judgeOwn is judge for a machine's own proofs. It also returns its peers' opinions, which are valid until the next call.
+func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []opinion) {
+	id := m.GetMetadata().GetName()
+	allowed := pool.GetSpec().GetVerify().GetUnprovable()
+	own, missing := 0, requiredExtras(pool.GetSpec())
+	var wrong, lacks *provisionrv1.Failure
+	// A machine has few observers, and there are many machines: a short list is quicker than a map.
+	peers := p.opinions[:0]
+	for proof := range p.Snapshot.Proofs(id) {
+		bad := poolview.Objection(proof, allowed)
+		switch {
+		case proof.GetObserver() != id:
+			if bad != nil && p.expectsOtherRules(proof, m) {
+				bad = nil
+			}
+			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
+			if at < 0 {
+				peers = append(peers, opinion{proof.GetObserver(), bad})
+			} else if peers[at].bad == nil {
+				peers[at].bad = bad
+			}
+		case bad != nil && p.isNewCheck(pool, m, proof):
+			lacks = cmp.Or(lacks, bad)
+		case bad != nil:
+			wrong = poolview.Root(wrong, bad)
+		default:
+			own++
+			missing.remove(proof.GetAssumption())
+		}
+	}
+	p.opinions = peers
+	switch {
+	case wrong != nil:
+		return refuted, wrong, peers
+	case own == 0:
+		return waiting, notYet("nothing is proven yet"), peers
+	case missing.any():
+		return waiting, notYet(missing.first() + " is not proven yet"), peers
+	}
+	for _, c := range pool.GetSpec().GetChecks() {
+		if name := state.CheckAssumption(c); p.Snapshot.Proof(id, name, id) == nil {
+			return waiting, notYet(name + " is not proven yet"), peers // The agent may predate checks.
+		}
+	}
+	// The check may depend on a change that is waiting for the machine's turn.
+	if lacks != nil && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
+		return unmet, lacks, peers
+	}
+	return proven, nil, peers
+}
+
+// isNewCheck reports whether a proof is for a check that was added or changed after the machine's last proven generation.
+func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) bool {
+	if !state.IsCheck(proof.GetAssumption()) || m.GetStatus().GetProvenGeneration() == pool.GetMetadata().GetGeneration() {
+		return false
+	}
+	return !slices.ContainsFunc(p.Snapshot.ChecksOf(pool, m), func(had *provisionrv1.Check) bool {
+		return state.CheckAssumption(had) == proof.GetAssumption() &&
+			slices.ContainsFunc(pool.GetSpec().GetChecks(), func(c *provisionrv1.Check) bool { return proto.Equal(c, had) })
+	})
+}
+
+// extras are the assumptions that a machine proves only if its pool asks for them. An older agent omits those it does not support, and must
+// not count as ready.
+var extras = [...]string{
+	"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "vpn", "ospolicy", "firewall.egress",
+	"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
+	"hadoop.java", "hugepages", "startup",
+}
+
+// extraSet is a bit set of extras, which avoids an allocation for each machine in each plan.
+type extraSet uint32
+
+func (e *extraSet) add(wanted bool, names ...string) {
+	for _, name := range names {
+		if at := slices.Index(extras[:], name); wanted && at >= 0 {
+			*e |= 1 << at
+		}
+	}
+}
+
+func (e *extraSet) remove(name string) {
+	if *e != 0 {
+		if at := slices.Index(extras[:], name); at >= 0 {
+			*e &^= 1 << at
+		}
+	}
+}
+
+func (e extraSet) any() bool { return e != 0 }
+
+func (e extraSet) first() string { return extras[bits.TrailingZeros32(uint32(e))] }
+
+// requiredExtras returns the extras that a pool requires.
+func requiredExtras(spec *provisionrv1.PoolSpec) extraSet {
+	var e extraSet
+	n, o := spec.GetNetworking(), spec.GetOsPolicy()
+	e.add(len(spec.GetRepositories()) > 0, "repositories")
+	e.add(len(spec.GetDownloads()) > 0, "downloads")
+	e.add(len(spec.GetSysctl()) > 0, "sysctl")
+	e.add(len(spec.GetModules()) > 0, "modules")
+	e.add(spec.GetTimezone() != "", "timezone")
+	e.add(spec.GetLocale() != "", "locale")
+	e.add(spec.GetSwap() != nil, "swap")
+	e.add(len(spec.GetFilesystems()) > 0, "filesystems")
+	e.add(n.GetMtu() > 0 || len(n.GetAddresses())+len(n.GetRoutes()) > 0, "network")
+	e.add(spec.GetVpn() != nil, "vpn")
+	e.add(o.GetUnattendedUpgrades() != "" || o.GetSelinux() != "" || o.GetApparmor() != "", "ospolicy")
+	e.add(len(spec.GetFirewall().GetEgress()) > 0 && !spec.GetFirewall().GetDisabled(), "firewall.egress")
+	e.add(slices.Contains(spec.GetVerify().GetProfiles(), "hadoop"),
+		"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock")
+	e.add(spec.GetVerify().GetHadoopConfig() != "", "hadoop.java")
+	e.add(spec.GetTransparentHugePages() != "", "hugepages")
+	e.add(slices.ContainsFunc(spec.GetServices(), func(s *provisionrv1.Service) bool { return len(s.GetWaitFor()) > 0 || s.GetInitialize() != nil }), "startup")
+	return e
+}
+
+// livePeers counts the machines of the current pool that are expected to check their peers.
+func (p *planner) livePeers() int {
+	if p.peers < 0 {
+		p.peers = 0
+		for _, m := range p.holders {
+			if p.live(m) {
+				p.peers++
+			}
+		}
+	}
+	return p.peers
+}
+
+// live reports whether a holder in the current pool is expected to check its peers. Heirs check them too, but are not waited for.
+func (p *planner) live(m *provisionrv1.Machine) bool {
+	if m == nil || m.GetMetadata().GetDeleted() != nil || !m.GetStatus().GetSessionSeen() || m.GetStatus().GetQuarantined() != "" {
+		return false
+	}
+	switch m.GetStatus().GetPhase() {
+	case converging, ready, degraded:
+		seen, known := p.Presence[m.GetMetadata().GetName()]
+		return !known || seen.Connected || seen.Unsure
+	}
+	return false
+}

@@ -1,0 +1,80 @@
+package planner
+
+import (
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// RebootDeadline is how long a reboot may take.
+	RebootDeadline = 10 * time.Minute
+	// askGrace is how long the member that committed a reboot has to request it. askAgain separates later requests, since shutting down
+	// takes time.
+	askGrace = 15 * time.Second
+	askAgain = 30 * time.Second
+	// rebootRest is the minimum time between a machine's coordinated reboots, which prevents a reboot loop.
+	rebootRest = 24 * time.Hour
+)
+
+// rebooting reports whether a machine was asked to reboot and the reboot has not timed out.
+func (p *planner) rebooting(m *provisionrv1.Machine) bool {
+	r := m.GetStatus().GetReboot()
+	return r != nil && !p.passed(r.GetDeadline())
+}
+
+// silentBeforeReboot reports whether a machine was already silent when its reboot was requested, so that it cannot be rebooting.
+func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
+	asked := m.GetStatus().GetReboot().GetSince().AsTime()
+	return seen.SilentSince.Before(asked) || m.GetStatus().GetPhase() == unreachable && m.GetStatus().GetSince().AsTime().Before(asked)
+}
+
+// askReboot repeats the request for a committed reboot until the boot id changes.
+func (p *planner) askReboot(b *budget, m *provisionrv1.Machine) {
+	id, r := m.GetMetadata().GetName(), m.GetStatus().GetReboot()
+	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
+		return
+	}
+	if p.hasTurns && !p.advanceDrain(b, m, r.GetSince().AsTime()) {
+		return
+	}
+	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {
+		p.add(Action{Op: Reboot, Machine: id, BootID: r.GetBootId(), Reason: r.GetReason()})
+	}
+}
+
+// overdue returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot is required, until the
+// record is closed.
+func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
+	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
+	switch {
+	case r != nil && !p.rebooting(m):
+	case r == nil && last != nil && last.GetBootId() == m.GetStatus().GetAgent().GetBootId() && m.GetStatus().GetFacts().GetRebootRequired() != "":
+		r = last
+	default:
+		return nil
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BOOT, Subject: "reboot", Since: r.GetDeadline(), Next: "it is not asked again",
+		Cause: "it did not reboot by " + r.GetDeadline().AsTime().Format(time.RFC3339), Command: "provisionr machine reboot " + m.GetSpec().GetSlot(),
+	}
+}
+
+// mustReboot returns why a machine needs a coordinated reboot now, or "".
+func (b *budget) mustReboot(p *planner, m *provisionrv1.Machine) string {
+	status := m.GetStatus()
+	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
+	switch {
+	case why == "" || b.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
+	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.settled(m):
+	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(rebootRest))):
+	default:
+		return why
+	}
+	return ""
+}
+
+// settled reports whether a machine is connected and has converged.
+func (p *planner) settled(m *provisionrv1.Machine) bool {
+	return p.Presence[m.GetMetadata().GetName()].Connected && p.converged(m)
+}

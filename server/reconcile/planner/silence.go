@@ -1,0 +1,155 @@
+package planner
+
+import (
+	"cmp"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
+	// longestBackOff is the longest that an agent waits between two attempts to connect: see agent/link.
+	longestBackOff = time.Minute
+	// goingDown is how long a machine may still answer after its provider has accepted a restart.
+	goingDown = time.Minute
+)
+
+// service is what is known of a silent machine's service.
+type service int
+
+const (
+	serviceDown service = iota
+	// serviceDoubtful is that of a machine that is about to be interrupted, or whose ports may only be hidden from those who try them.
+	// It stays in the shared names only if they would be empty without it.
+	serviceDoubtful
+	serviceUp
+)
+
+// agentMissing reports whether this leader has seen the agent disconnected for long enough to call it unreachable. It waits longer if the
+// agent might be connected to a member that does not answer, or might still be backing off from an outage of the servers.
+func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
+	seen, known := p.Presence[m.GetMetadata().GetName()]
+	if !known || seen.Connected {
+		return false
+	}
+	least := s.unreachableAfter()
+	if seen.Unsure {
+		least = max(s.silentAfter, time.Minute)
+	}
+	if seen.BacksOff && !p.stopped(m) {
+		// A large fleet takes longer than one back-off to return, so each return starts the wait again.
+		return p.due(later(seen.SilentSince.Add(longestBackOff), p.LastReturn).Add(max(least, maxUnreachableAfter)))
+	}
+	return p.due(seen.SilentSince.Add(least))
+}
+
+// stopped reports whether the provider says that a machine is not running.
+func (p *planner) stopped(m *provisionrv1.Machine) bool {
+	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
+	return listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id)
+}
+
+// markUnreachable plans to record that a machine's agent is silent.
+func (p *planner) markUnreachable(b *budget, m *provisionrv1.Machine) {
+	d, r := p.diagnoseSilence(b, m)
+	p.moveFor(m, unreachable, d, r.deadline())
+}
+
+// planSilence plans the next step of an unreachable machine whose agent is not back.
+func (p *planner) planSilence(b *budget, m *provisionrv1.Machine) {
+	if p.showProviderOutage(m) {
+		return
+	}
+	d, r := p.diagnoseSilence(b, m)
+	p.planRepair(b, m, r)
+	p.showUntil(m, d, timestamp(r.deadline()))
+	p.planKnock(b, m)
+}
+
+// diagnoseSilence describes a machine whose agent is silent, and returns its repair. One that served stays in its pool's names until
+// something other than the silence shows that it no longer does.
+func (p *planner) diagnoseSilence(b *budget, m *provisionrv1.Machine) (diagnosis, repair) {
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	s, cause, r := p.assess(b, m)
+	f := &provisionrv1.Failure{
+		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(b, m, r),
+		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
+	}
+	if status.GetFailure().GetKind() == silent {
+		f.Since = status.GetFailure().GetSince()
+	}
+	if p.stopped(m) || p.recall(id).Knocking.unanswered() {
+		f.Command = "provisionr console " + m.GetSpec().GetSlot()
+	}
+	if refusal := status.GetRestart().GetError(); refusal != "" {
+		f.Evidence = []string{refusal}
+	}
+	return diagnosis{f, status.GetWarnings(), s == serviceUp || s == serviceDoubtful && !b.hasServer(p)}, r
+}
+
+// assess returns whether clients can count on a silent machine, what is seen of it, and its repair.
+func (p *planner) assess(b *budget, m *provisionrv1.Machine) (service, string, repair) {
+	s, cause := p.observeService(b, m)
+	r, restart := p.repairOf(b, m, s == serviceUp), m.GetStatus().GetRestart()
+	restarted, failed := restart != nil && restart.GetError() == "", restart.GetError() != ""
+	switch {
+	case restarted && (s == serviceDown || !p.due(restart.GetSince().AsTime().Add(goingDown))):
+		s = serviceDoubtful
+	case s != serviceUp, r.deadline().IsZero(), failed: // A restart that has failed will probably fail again.
+	case p.due(r.at.Add(-p.cacheTime(m))):
+		s = serviceDoubtful
+	}
+	return s, cause, r
+}
+
+// observeService returns what the provider and a silent machine's ports show of its service, and says that in words.
+func (p *planner) observeService(b *budget, m *provisionrv1.Machine) (service, string) {
+	const cause = "the agent is silent"
+	status, knocking := m.GetStatus(), p.recall(m.GetMetadata().GetName()).Knocking
+	switch {
+	case p.stopped(m):
+		return serviceDown, cause + "; the provider says that the machine is not running"
+	case status.GetPhase() == ready:
+		return serviceUp, cause
+	case status.GetPhase() != unreachable:
+		return serviceDown, cause
+	case knocking != nil && p.mayStillServe(b, m):
+		s, why := knocking.verdict(portsOf(b.poolFor(p, m).GetSpec()))
+		return s, cause + "; " + why
+	case status.GetStillServes():
+		return serviceUp, cmp.Or(status.GetFailure().GetCause(), cause)
+	}
+	return serviceDown, cmp.Or(status.GetFailure().GetCause(), cause)
+}
+
+// hasServer reports whether the pool's shared names have a machine that is not in doubt.
+func (b *budget) hasServer(p *planner) bool {
+	if b.served != nil {
+		return *b.served
+	}
+	b.served = new(bool)
+	for slot := range b.view.Slots() {
+		if !slot.Serving {
+			continue
+		}
+		s := serviceUp
+		if slot.Silent {
+			s, _, _ = p.assess(b, slot.Holder)
+		}
+		if s == serviceUp {
+			*b.served = true
+			break
+		}
+	}
+	return *b.served
+}
+
+// mayStillServe reports whether a silent machine had no failure of its own when it was last heard of.
+func (p *planner) mayStillServe(b *budget, m *provisionrv1.Machine) bool {
+	own, _, _ := p.judgeOwn(b.poolFor(p, m), m)
+	return state.Served(m) && own != refuted
+}

@@ -1,0 +1,34 @@
+package planner
+
+import (
+	"testing"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// A restore brings back the status of the agent that was replaced. An upgrade that was still remembered would then look overdue.
+func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for _, upgraded := range []bool{false, true} {
+		store := state.New()
+		tx := store.Begin()
+		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Size: 1}})
+		tx.Put(&provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1", Index: 1},
+			Status: &provisionrv1.MachineStatus{Phase: ready, Agent: &provisionrv1.AgentStatus{TakesTurns: upgraded}},
+		})
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		store.Publish()
+		leader := NewMemory()
+		leader.observed = now
+		leader.Machine("m-1").Upgraded = now.Add(-time.Hour)
+		leader.trackProgress(store.Read(), nil, now)
+		if forgotten := leader.recall("m-1").Upgraded.IsZero(); forgotten != upgraded {
+			t.Errorf("agent upgraded: %v, request forgotten: %v", upgraded, forgotten)
+		}
+	}
+}

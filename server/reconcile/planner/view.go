@@ -1,0 +1,126 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// View is the input of a plan, apart from the current time.
+type View struct {
+	// Snapshot is the committed state.
+	Snapshot *state.Snapshot
+	Memory
+	// Listings are the newest lists, by provider name. A provider without one is unknown.
+	Listings map[string]Listing
+	// Unauthorized holds the error of each provider that rejects the credentials for listing, by provider name.
+	Unauthorized map[string]string
+	// Unanswered are the providers that do not answer, by name.
+	Unanswered map[string]Unanswered
+	// Groups are the newest lists of firewall groups, by provider name.
+	Groups map[string]Groups
+	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil. If unset, no agent is upgraded.
+	AgentProgram func(goarch string) []byte
+	// DesiredHash returns the hash of the desired state that a machine's agent would be given now.
+	DesiredHash func(machineID string) string
+	// MayKnock is set if the ports of silent machines can be tried.
+	MayKnock bool
+	// LaunchAhead is how many machines of a provider may wait for their launch call. Zero means DefaultLaunchAhead.
+	LaunchAhead int
+	// OrphanGrace is how long an orphan is left running. Zero means DefaultOrphanGrace.
+	OrphanGrace time.Duration
+}
+
+// Listing is one list of a provider's instances.
+type Listing struct {
+	// Known is set if the list is complete. Otherwise only Capabilities and Grouped are valid.
+	Known bool
+	// Started is when listing began. The list includes everything that existed before then.
+	Started time.Time
+	// Instances is keyed by machine id, and omits those that are gone.
+	Instances map[string]provider.Instance
+	// Duplicates holds the sorted provider ids of the live instances of each machine that is listed more than once.
+	Duplicates map[string][]string
+	// Grouped is set if the provider has firewall groups.
+	Grouped bool
+	// Capabilities of the provider.
+	Capabilities provider.Capabilities
+}
+
+// running reports whether the machine is listed as starting or running.
+func (l Listing) running(machineID string) bool {
+	i, ok := l.Instances[machineID]
+	return ok && live(i)
+}
+
+func live(i provider.Instance) bool {
+	return i.State == provider.Starting || i.State == provider.Running
+}
+
+// Presence is what a leader has seen of an agent.
+type Presence struct {
+	Connected bool
+	// SilentSince is when this leader first missed the agent; zero while connected.
+	SilentSince time.Time
+	// Unsure is set if the agent might be connected to a member that does not answer.
+	Unsure bool
+	// BacksOff is set if the servers may be what the agent misses: this leader has not seen it yet, or has lost most agents at once.
+	BacksOff bool
+	// Back is when it last connected, and Returned when it last did so after its machine was unreachable.
+	Back, Returned time.Time
+	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. cutOff is set while such an
+	// outage lasts.
+	CutOff time.Duration
+	cutOff bool
+}
+
+// Times that are the same for all pools.
+const (
+	// LaunchTimeout bounds one call of Launch.
+	LaunchTimeout = 10 * time.Minute
+	// DefaultLaunchAhead is how many machines of a provider may wait for their launch call. It is large enough to keep the calls
+	// busy, and small enough that machines launch well before their deadline and few commit to a sold-out choice.
+	DefaultLaunchAhead = 64
+	// DefaultOrphanGrace is how long an instance without a machine record is left running.
+	DefaultOrphanGrace = 10 * time.Minute
+	// RestoredGrace is the minimum grace period after a snapshot restore. The snapshot lacks machines created after it, and an
+	// operator needs time to notice that and restore a newer one.
+	RestoredGrace = time.Hour
+	// ForgetAfter is how long the record of a machine that is gone is kept.
+	ForgetAfter = time.Hour
+	// downFor is how long a booting machine must be down before it counts as lost: lists may lag.
+	downFor = 10 * time.Second
+	// hardSilence is how many times silent_after an agent may be silent while its machine seems to run.
+	hardSilence = 10
+)
+
+func instanceKey(providerName, machineID string) string { return providerName + "/" + machineID }
+
+// Add adds an instance. Among duplicates, the live instance with the lowest id represents the machine, and all live ones are kept in
+// Duplicates for pruning.
+func (l *Listing) Add(i provider.Instance) {
+	before, twice := l.Instances[i.MachineID]
+	if !twice {
+		l.Instances[i.MachineID] = i
+		return
+	}
+	living := l.Duplicates[i.MachineID]
+	if len(living) == 0 && live(before) {
+		living = []string{before.ProviderID}
+	}
+	if live(i) {
+		living = append(living, i.ProviderID)
+	}
+	if len(living) > 0 {
+		if l.Duplicates == nil {
+			l.Duplicates = map[string][]string{}
+		}
+		slices.Sort(living)
+		l.Duplicates[i.MachineID] = living
+	}
+	if live(i) && !live(before) || live(i) == live(before) && i.ProviderID < before.ProviderID {
+		l.Instances[i.MachineID] = i
+	}
+}
