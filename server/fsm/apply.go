@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -60,7 +61,7 @@ func (a *applier) finish(err *errs.Error) {
 }
 
 func (a *applier) command(c *raftlogv1.Command) *errs.Error {
-	if err := a.checkPrecondition(c.GetPrecondition()); err != nil {
+	if err := rules.Precondition(&a.Snapshot, c.GetPrecondition()); err != nil {
 		return err
 	}
 	switch kind := c.GetKind().(type) {

@@ -9,6 +9,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 )
 
 // BenchmarkApply measures requests applied in entries of so many.
@@ -47,7 +48,7 @@ func BenchmarkApply(b *testing.B) {
 
 // BenchmarkApplyZone measures a zone of as many records as it may have: new, with one record changed, and as it is.
 func BenchmarkApplyZone(b *testing.B) {
-	names := make([]string, maxRecords)
+	names := make([]string, rules.MaxRecords)
 	for i := range names {
 		names[i] = fmt.Sprintf("host-%06d", i)
 	}
@@ -66,7 +67,7 @@ func BenchmarkApplyZone(b *testing.B) {
 		}
 	}
 	whole := entry(zone("z", "z.example", names...))
-	one := entry(zone("z", "z.example", append(names[:maxRecords-1:maxRecords-1], "other")...))
+	one := entry(zone("z", "z.example", append(names[:rules.MaxRecords-1:rules.MaxRecords-1], "other")...))
 	b.Run("new", func(b *testing.B) {
 		for b.Loop() {
 			apply(b, whole)

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -45,10 +46,10 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 	wanted := c.GetMember()
 	name := wanted.GetMetadata().GetName()
-	if err := checkName("member", name); err != nil {
+	if err := rules.Name("member", name); err != nil {
 		return err
 	}
-	if !validName(state.NameServer(wanted)) {
+	if !rules.ValidName(state.NameServer(wanted)) {
 		return errs.New(errs.Invalid, "the name %s is too long for a server: it is %s in the zones", name, state.NameServer(wanted)).
 			WithHint("the names of servers have at most %d characters", maxName-len(state.NameServer(nil)))
 	}

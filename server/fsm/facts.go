@@ -1,12 +1,12 @@
 package fsm
 
 import (
-	"encoding/base64"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 )
 
 // Size limits for facts; the excess is truncated.
@@ -15,12 +15,6 @@ const (
 	maxHostKey  = 2048
 	maxFact     = 255
 )
-
-// validVpnKey reports whether text is a WireGuard public key: 32 bytes in canonical base64.
-func validVpnKey(text string) bool {
-	key, err := base64.StdEncoding.Strict().DecodeString(text)
-	return err == nil && len(key) == 32 && len(text) == 44
-}
 
 // setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
 // second one's claim is ignored.
@@ -69,7 +63,7 @@ func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 		d.Path = clip(d.GetPath(), maxFact)
 		out.Filesystems = append(out.Filesystems, d)
 	}
-	if validVpnKey(f.GetVpnPublicKey()) {
+	if rules.ValidVpnKey(f.GetVpnPublicKey()) {
 		out.VpnPublicKey = f.GetVpnPublicKey()
 	}
 	return out

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -344,7 +345,7 @@ func TestPhaseOrder(t *testing.T) {
 		{draining, terminating, 1, true}, {terminating, draining, 1, false}, {terminating, terminating, 1, true},
 		{terminating, gone, 1, true}, {gone, gone, 1, false}, {gone, pending, 1, false}, {ready, 0, 1, false}, {ready, 99, 1, false},
 	} {
-		if got := mayMove(test.from, test.to, test.attempts); got != test.want {
+		if got := rules.MayMove(test.from, test.to, test.attempts); got != test.want {
 			t.Errorf("from %s to %s after %d attempts: %v, want %v", test.from, test.to, test.attempts, got, test.want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -33,7 +34,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	}
 	phase := heir.GetStatus().GetPhase()
 	switch {
-	case rank(phase) > rank(provisionrv1.Phase_PHASE_UNREACHABLE):
+	case rules.Rank(phase) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE):
 		return errs.New(errs.Conflict, "machine %s is %s: it cannot take over %s", c.GetHeir(), state.PhaseName(phase), name)
 	case heir.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "machine %s is being deleted: it cannot take over %s", c.GetHeir(), name)
@@ -41,7 +42,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s is quarantined: it cannot take over %s", c.GetHeir(), name)
 	}
 	a.promoteHeir(slot, heir, clip(c.GetReason(), maxMessage))
-	if draining := provisionrv1.Phase_PHASE_DRAINING; rank(holder.GetStatus().GetPhase()) < rank(draining) {
+	if draining := provisionrv1.Phase_PHASE_DRAINING; rules.Rank(holder.GetStatus().GetPhase()) < rules.Rank(draining) {
 		s := holder.Status
 		s.Phase, s.Reason, s.Since, s.Deadline = draining, clip(c.GetReason(), maxMessage), a.now, nil
 		s.Failure, s.Restart, s.StillServes = nil, nil, false

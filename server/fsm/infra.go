@@ -2,13 +2,13 @@ package fsm
 
 import (
 	"iter"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -35,10 +35,10 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 		return err
 	}
 	domain := wanted.GetSpec().GetDomain()
-	if err := checkDomain(domain); err != nil {
+	if err := rules.Domain(domain); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return a.domainIsFree(name, domain) }); err != nil {
+	if err := a.judge(func() *errs.Error { return rules.DomainIsFree(&a.Snapshot, name, domain) }); err != nil {
 		return err
 	}
 	if present == nil && count(a.Zones(), maxObjects) >= maxObjects {
@@ -65,19 +65,6 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	return nil
 }
 
-func (a *applier) domainIsFree(name, domain string) *errs.Error {
-	for z := range a.Zones() {
-		switch other := z.GetMetadata().GetName(); {
-		case z.GetSpec().GetDomain() != domain || other == name:
-		case a.FeatureLevel() < state.LevelWholeRequest:
-			return errs.New(errs.Conflict, "zone %s has the domain %s already", other, domain)
-		default:
-			return errs.New(errs.Conflict, "zone %s cannot have the domain %s: it is that of zone %s", name, domain, other)
-		}
-	}
-	return nil
-}
-
 func (a *applier) claimRecords(present, zone *provisionrv1.Zone) *errs.Error {
 	if err := a.checkZoneNames(present, zone); err != nil {
 		return err
@@ -86,24 +73,6 @@ func (a *applier) claimRecords(present, zone *provisionrv1.Zone) *errs.Error {
 		if err := a.claimName(n); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// maxDomain leaves room for one label within the limit of 253 characters (RFC 1035 section 2.3.4). A longer name would fail the build of
-// all zones.
-const maxDomain = 253 - 1 - maxName
-
-func checkDomain(domain string) *errs.Error {
-	bad := errs.New(errs.Invalid, "%q is not a domain", clip(domain, 256)).WithHint("a domain is a list of labels separated by dots, such as provisionr.internal")
-	labels := 0
-	for label := range strings.SplitSeq(domain, ".") {
-		if labels++; !validName(label) {
-			return bad
-		}
-	}
-	if len(domain) > maxDomain || labels < 2 {
-		return bad
 	}
 	return nil
 }
@@ -207,4 +176,15 @@ func (a *applier) deleteProvider(name string) *errs.Error {
 	}
 	a.Delete(provider)
 	return nil
+}
+
+// checkZoneNames validates a zone's DNSSEC mode, its place among the other zones and its records.
+func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
+	if err := rules.Zone(present, zone); err != nil {
+		return err
+	}
+	if err := a.judge(func() *errs.Error { return rules.Nesting(&a.Snapshot, present, zone) }); err != nil {
+		return err
+	}
+	return rules.ZoneRecords(zone)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 )
 
 const maxJoinTokens = 1000
@@ -50,7 +51,7 @@ func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 }
 
 func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
-	if err := checkName("join token", wanted.GetId()); err != nil {
+	if err := rules.Name("join token", wanted.GetId()); err != nil {
 		return err
 	}
 	if len(wanted.GetSecretSha256()) != 32 || !wanted.GetExpires().IsValid() {
@@ -80,7 +81,7 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	if t.GetExpires().AsTime().Before(a.now.AsTime()) {
 		return errs.New(errs.Denied, "the join token has expired").WithHint("make a new one: provisionr cluster join-token")
 	}
-	if err := checkName("member", c.GetMember()); err != nil {
+	if err := rules.Name("member", c.GetMember()); err != nil {
 		return err
 	}
 	switch t.GetUsedBy() {

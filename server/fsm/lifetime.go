@@ -45,7 +45,7 @@ func (a *applier) expirePool(name string) *errs.Error {
 		a.Put(pool)
 		a.event("PoolExpired", fmt.Sprintf("the ttl of pool %s has ended", name), true, name, nil)
 	}
-	if pool.GetSpec().GetJobs() != nil && a.hasMachines(name) {
+	if pool.GetSpec().GetJobs() != nil && a.HasMachines(name) {
 		return a.scalePool(name, 0)
 	}
 	return a.deletePool(name)

@@ -9,12 +9,13 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // createMachine records a machine for a free slot, or as the heir of one that is held, and claims slot and address with it.
 func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
-	if err := checkName("machine", c.GetId()); err != nil {
+	if err := rules.Name("machine", c.GetId()); err != nil {
 		return err
 	}
 	if a.Machine(c.GetId()) != nil {

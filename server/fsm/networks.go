@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -15,7 +16,7 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	name := wanted.GetMetadata().GetName()
 	present := a.Network(name)
 	byUser := wanted.GetWritten() == nil
-	wanted = a.withProviderValues(present, wanted)
+	wanted = state.WithProviderValues(present, wanted)
 	what, m, err := a.merge("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
 	if err != nil || what == unchanged {
 		return err
@@ -24,10 +25,10 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	if err != nil {
 		return err
 	}
-	if err := a.checkReverse(wanted, parsed); err != nil {
+	if err := rules.Reverse(wanted, parsed); err != nil {
 		return err
 	}
-	if err := a.judge(func() *errs.Error { return a.checkOverlap("network", name, parsed.Prefix) }); err != nil {
+	if err := a.judge(func() *errs.Error { return rules.Overlap(&a.Snapshot, "network", name, parsed.Prefix) }); err != nil {
 		return err
 	}
 	if present == nil && count(a.Networks(), maxObjects) >= maxObjects {
@@ -47,68 +48,6 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	a.names = true
 	a.changed(what, "Network", name, "")
 	return nil
-}
-
-// checkReverse validates a network's reverse mode. A range from the provider is always accepted: it may arrive later, and gets whole zones
-// if it is too large for classless ones.
-func (a *applier) checkReverse(n *provisionrv1.Network, parsed state.Range) *errs.Error {
-	reverse, name := n.GetSpec().GetReverse(), n.GetMetadata().GetName()
-	switch {
-	case reverse == "" || reverse == "octet":
-		return nil
-	case reverse != "classless":
-		return errs.New(errs.Invalid, "network %s: reverse is octet or classless, not %q", name, clip(reverse, maxName))
-	case n.GetWritten().GetCidr() != "" && parsed.Prefix.IsValid() && (!parsed.Prefix.Addr().Is4() || parsed.Prefix.Bits() <= 24):
-		return errs.New(errs.Invalid, "network %s: %s has whole reverse zones", name, parsed.Prefix).
-			WithHint("classless reverse zones (RFC 2317) are for IPv4 ranges longer than 24 bits")
-	}
-	return nil
-}
-
-// withProviderValues returns the network to store: the user's spec plus the values that the provider added earlier, so machines keep them until
-// the provider completes the spec again. A network with Written set is already complete.
-func (a *applier) withProviderValues(present, wanted *provisionrv1.Network) *provisionrv1.Network {
-	out := proto.CloneOf(wanted)
-	switch {
-	case out.GetSpec() == nil:
-		out.Written = nil
-	case out.GetWritten() == nil:
-		out.Written = proto.CloneOf(out.GetSpec())
-		carryOver(present, out.GetSpec())
-	}
-	return out
-}
-
-// carryOver copies the values that the provider added to the same network, except those derived from a range or gateway that changed.
-func carryOver(present *provisionrv1.Network, is *provisionrv1.NetworkSpec) {
-	was, wrote := present.GetSpec(), present.GetWritten()
-	if is.GetProvider() == "" || was.GetProvider() != is.GetProvider() || was.GetId() != is.GetId() || !slices.Equal(was.GetSubnets(), is.GetSubnets()) {
-		return
-	}
-	if is.GetCidr() == "" && wrote.GetCidr() == "" && !is.GetManaged() && !was.GetManaged() {
-		is.Cidr = was.GetCidr()
-	}
-	if wrote == nil || is.GetCidr() != was.GetCidr() {
-		return
-	}
-	if !wrote.GetManaged() {
-		is.Managed = is.GetManaged() || was.GetManaged()
-	}
-	if is.GetGateway() == "" && wrote.GetGateway() == "" {
-		is.Gateway = was.GetGateway()
-	}
-	if is.GetGateway() != was.GetGateway() {
-		return
-	}
-	if len(is.GetNtpServers()) == 0 && len(wrote.GetNtpServers()) == 0 {
-		is.NtpServers = slices.Clone(was.GetNtpServers())
-	}
-	if len(is.GetDnsServers()) == 0 && len(wrote.GetDnsServers()) == 0 {
-		is.DnsServers = slices.Clone(was.GetDnsServers())
-	}
-	if is.GetHttpProxy() == "" && wrote.GetHttpProxy() == "" {
-		is.HttpProxy = was.GetHttpProxy()
-	}
 }
 
 // sameNetwork compares the specs, and the Written specs if both are set.

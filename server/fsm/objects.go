@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -16,27 +17,6 @@ const (
 	// maxApply is how many objects one request may hold.
 	maxApply = 1000
 )
-
-// validName reports whether s is a DNS label of lower case (RFC 1123 section 2.1).
-func validName(s string) bool {
-	if len(s) == 0 || len(s) > maxName || s[0] == '-' || s[len(s)-1] == '-' {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') {
-			return false
-		}
-	}
-	return true
-}
-
-func checkName(kind, name string) *errs.Error {
-	if validName(name) {
-		return nil
-	}
-	return errs.New(errs.Invalid, "%q is not a name for a %s", clip(name, maxName), kind).
-		WithHint("a name is a DNS label: a-z, 0-9 and dashes, at most %d characters", maxName)
-}
 
 // applyObjects writes all objects, then checks what they refer to: the order within one request does not matter.
 func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *errs.Error {
@@ -83,7 +63,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 			return err
 		}
 	}
-	return a.checkReferences(objects)
+	return rules.References(&a.Snapshot, objects)
 }
 
 func (a *applier) applyObject(o *provisionrv1.Object, uid string) *errs.Error {
@@ -126,7 +106,7 @@ const (
 // merge completes the metadata of an object that is applied over the current one. Missing objects have nil metadata.
 func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid string, sameSpec bool) (change, *provisionrv1.Metadata, *errs.Error) {
 	name := wanted.GetName()
-	if err := checkName(kind, name); err != nil {
+	if err := rules.Name(kind, name); err != nil {
 		return 0, nil, err
 	}
 	if v := wanted.GetVersion(); v != nil && !proto.Equal(v, present.GetVersion()) {
@@ -160,37 +140,6 @@ func (a *applier) changed(c change, kind, name, pool string) {
 	case respecified:
 		a.event(kind+"Changed", fmt.Sprintf("%s %s was changed", kind, name), false, pool, nil)
 	}
-}
-
-// checkReferences checks, after all objects are written, that their references exist.
-func (a *applier) checkReferences(objects []*provisionrv1.Object) *errs.Error {
-	for _, o := range objects {
-		if n := o.GetNetwork(); n != nil {
-			if p := n.GetSpec().GetProvider(); p != "" && a.Provider(p) == nil {
-				return errs.New(errs.Invalid, "network %s names provider %s, which does not exist", n.GetMetadata().GetName(), clip(p, maxName))
-			}
-		}
-		p := o.GetPool()
-		if p == nil {
-			continue
-		}
-		name := p.GetMetadata().GetName()
-		if provider := state.ProviderName(p); a.Provider(provider) == nil {
-			return errs.New(errs.Invalid, "pool %s names provider %s, which does not exist", name, clip(provider, maxName))
-		}
-		if vpn := p.GetSpec().GetVpn(); vpn != nil && a.Vpn(vpn.GetName()) == nil {
-			return errs.New(errs.Invalid, "pool %s names vpn %s, which does not exist", name, clip(vpn.GetName(), maxName))
-		}
-		network := a.NetworkOf(p)
-		if network == nil && p.GetSpec().GetNetwork() != "" {
-			return errs.New(errs.Invalid, "pool %s names network %s, which does not exist", name, clip(p.GetSpec().GetNetwork(), maxName))
-		}
-		if owner := network.GetSpec().GetProvider(); owner != "" && owner != state.ProviderName(p) {
-			return errs.New(errs.Invalid, "pool %s is of provider %s, its network %s of provider %s",
-				name, state.ProviderName(p), network.GetMetadata().GetName(), owner)
-		}
-	}
-	return nil
 }
 
 func (a *applier) deleteObject(kind, name string) *errs.Error {

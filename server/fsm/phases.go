@@ -11,52 +11,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// rank orders phases: a machine never goes to a lower rank. Working machines move freely among the phases of one rank.
-func rank(p provisionrv1.Phase) int {
-	switch p {
-	case provisionrv1.Phase_PHASE_PENDING:
-		return 1
-	case provisionrv1.Phase_PHASE_LAUNCHING:
-		return 2
-	case provisionrv1.Phase_PHASE_BOOTING:
-		return 3
-	case provisionrv1.Phase_PHASE_JOINING:
-		return 4
-	case provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED,
-		provisionrv1.Phase_PHASE_UNREACHABLE:
-		return 5
-	case provisionrv1.Phase_PHASE_FAILED:
-		return 6
-	case provisionrv1.Phase_PHASE_DRAINING:
-		return 7
-	case provisionrv1.Phase_PHASE_TERMINATING:
-		return 8
-	case provisionrv1.Phase_PHASE_GONE:
-		return 9
-	}
-	return 0
-}
-
-// mayMove reports whether a phase transition is allowed after the given number of launch attempts.
-func mayMove(from, to provisionrv1.Phase, attempts uint32) bool {
-	switch {
-	case rank(to) == 0 || rank(from) == 0 || from == provisionrv1.Phase_PHASE_GONE:
-		return false
-	case from == to:
-		return true
-	case to == provisionrv1.Phase_PHASE_LAUNCHING:
-		// Only BeginLaunch may: the launch request must be committed with it.
-		return false
-	case to == provisionrv1.Phase_PHASE_GONE:
-		return from == provisionrv1.Phase_PHASE_TERMINATING || attempts == 0
-	case attempts == 0 && rank(to) <= rank(provisionrv1.Phase_PHASE_UNREACHABLE):
-		return false
-	}
-	return rank(to) >= rank(from)
-}
 
 func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	m, err := a.machine(c.GetId())
@@ -68,7 +25,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s is %s: the change to %s was planned for another phase",
 			c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
-	if !mayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
+	if !rules.MayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
 	if c.GetInTurn() {

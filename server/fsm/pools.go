@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -53,18 +54,18 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 			WithHint("machine names are the pool's and a number, together at most %d characters", maxName)
 	}
 	for _, alias := range pool.GetSpec().GetAliases() {
-		if err := checkName("alias", alias); err != nil {
+		if err := rules.Name("alias", alias); err != nil {
 			return err
 		}
 	}
-	if err := a.checkPoolNames(pool); err != nil {
+	if err := rules.PoolNames(&a.Snapshot, pool); err != nil {
 		return err
 	}
 	if present == nil && count(a.Pools(), maxObjects) >= maxObjects {
 		return errs.New(errs.Exhausted, "there are %d pools, which is the limit", maxObjects)
 	}
 	if present != nil {
-		if err := a.keepsPlace(present, pool); err != nil {
+		if err := rules.KeepsPlace(&a.Snapshot, present, pool); err != nil {
 			return err
 		}
 		a.releaseNames(present, pool)
@@ -93,26 +94,6 @@ func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 	if a.ZoneName(present) != a.ZoneName(pool) {
 		a.dropSlots(present, func(uint32) bool { return true })
 	}
-}
-
-// keepsPlace refuses to move a pool that has machines to another provider, network or zone.
-func (a *applier) keepsPlace(present, pool *provisionrv1.Pool) *errs.Error {
-	moved := state.ProviderName(present) != state.ProviderName(pool) || a.networkName(present) != a.networkName(pool) ||
-		a.ZoneName(present) != a.ZoneName(pool)
-	if !moved || !a.hasMachines(pool.GetMetadata().GetName()) {
-		return nil
-	}
-	return errs.New(errs.Conflict, "pool %s has machines: its provider, network and zone cannot change", pool.GetMetadata().GetName()).
-		WithHint("scale the pool to 0 first, or make another pool")
-}
-
-func (a *applier) hasMachines(pool string) bool {
-	for m := range a.MachinesOf(pool) {
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			return true
-		}
-	}
-	return false
 }
 
 func slotName(pool string, index uint32) string { return fmt.Sprintf("%s-%d", pool, index) }
@@ -210,7 +191,7 @@ func (a *applier) deletePool(name string) *errs.Error {
 // removeIfEmpty ends a deleted pool when its last machine is gone.
 func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
-	if pool.GetMetadata().GetDeleted() == nil || a.hasMachines(name) {
+	if pool.GetMetadata().GetDeleted() == nil || a.HasMachines(name) {
 		return
 	}
 	a.dropSlots(pool, func(uint32) bool { return true })

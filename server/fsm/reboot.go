@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -18,7 +19,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	a.endReboot(m)
 	slot, s := m.GetSpec().GetSlot(), m.Status
 	switch boot := s.GetAgent().GetBootId(); {
-	case rank(s.GetPhase()) != rank(provisionrv1.Phase_PHASE_READY):
+	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
 		return errs.New(errs.Conflict, "machine %s is %s: it is not rebooted", slot, state.PhaseName(s.GetPhase()))
 	case m.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "machine %s is being deleted", slot)

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -83,7 +84,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	switch {
 	case pool == nil || m.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
-	case rank(s.GetPhase()) != rank(provisionrv1.Phase_PHASE_READY):
+	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
 		return errs.New(errs.Conflict, "machine %s is %s: it has no turns", slot, state.PhaseName(s.GetPhase()))
 	case s.GetTurn() != nil:
 		return errs.New(errs.Conflict, "machine %s has its turn already", slot)
@@ -258,7 +259,7 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 		return err
 	}
 	slot := m.GetSpec().GetSlot()
-	if m.GetMetadata().GetDeleted() != nil || rank(m.GetStatus().GetPhase()) > rank(provisionrv1.Phase_PHASE_FAILED) {
+	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	if m.GetStatus().GetReplace() == c.GetReason() {

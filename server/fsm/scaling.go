@@ -33,19 +33,6 @@ func (a *applier) recordJobs(c *raftlogv1.RecordJobs) *errs.Error {
 	return nil
 }
 
-// checkSize refuses a size that the pool's scaling or expiry would take back at once.
-func checkSize(pool *provisionrv1.Pool, size uint32) *errs.Error {
-	name, s, expired := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling(), pool.GetFleet().GetExpired()
-	switch {
-	case expired && size > 0:
-		return errs.New(errs.Conflict, "pool %s has expired", name).WithHint("change or remove its spec.ttl first")
-	case !expired && s != nil && (size < s.GetMin() || size > s.GetMax()):
-		return errs.New(errs.Conflict, "pool %s cannot have size %d: it scales between %d and %d", name, size, s.GetMin(), s.GetMax()).
-			WithHint("change spec.scaling.min or spec.scaling.max")
-	}
-	return nil
-}
-
 // autoscale records the leader's decision about a pool's size and carries it out.
 func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	name := c.GetPool()

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -42,7 +43,7 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 
 // resize changes a pool's size and reports which machines leave. leaver is the number of a machine that must leave, or 0.
 func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.Error {
-	if err := checkSize(present, size); err != nil {
+	if err := rules.Size(present, size); err != nil {
 		return err
 	}
 	pool := proto.CloneOf(present)

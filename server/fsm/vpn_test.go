@@ -229,7 +229,7 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 	owners, keys := map[string]string{}, map[string]string{}
 	own := func(of, address, owner string) {
 		v := s.Vpn(of)
-		prefix, err := parseVpn(v)
+		prefix, err := state.VpnRange(v)
 		addr, _ := netip.ParseAddr(address)
 		if err != nil || !prefix.Contains(addr) || addr == prefix.Addr() || !prefix.Contains(addr.Next()) {
 			t.Fatalf("%s has %q of vpn %s (%s)", owner, address, of, v.GetSpec().GetCidr())

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -30,16 +30,13 @@ const (
 	maxAhead = time.Hour
 )
 
-// validOrigin reports whether s is the name of a zone; those of classless ranges have a slash (RFC 2317).
-func validOrigin(s string) bool { return validRecordName(strings.ReplaceAll(s, "/", "x")) }
-
 // putZoneKey creates or updates a DNSSEC key. An origin's first key is active immediately, and later ones are published first. So an origin
 // with keys always has one active key and at most one published key.
 func (a *applier) putZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	switch signed := wanted.GetSigned(); {
-	case !validOrigin(wanted.GetOrigin()), wanted.GetTag() > 65535, name != state.ZoneKeyName(wanted.GetOrigin(), wanted.GetTag()):
-		return errs.New(errs.Invalid, "%q is not the name of a zone key: it is ORIGIN/TAG", clip(name, maxFullName))
+	case !rules.ValidOrigin(wanted.GetOrigin()), wanted.GetTag() > 65535, name != state.ZoneKeyName(wanted.GetOrigin(), wanted.GetTag()):
+		return errs.New(errs.Invalid, "%q is not the name of a zone key: it is ORIGIN/TAG", clip(name, rules.MaxFullName))
 	case len(wanted.GetPublicKey()) != publicKeySize:
 		return errs.New(errs.Invalid, "zone key %s has a public key of %d bytes, not %d", name, len(wanted.GetPublicKey()), publicKeySize)
 	case signed != nil && (!signed.IsValid() || signed.AsTime().After(a.now.AsTime().Add(maxAhead))):
@@ -136,7 +133,7 @@ func (a *applier) keyIn(origin, in string) *provisionrv1.ZoneKey {
 
 // removeZoneKey deletes a key that is retired or whose zone is no longer signed.
 func (a *applier) removeZoneKey(name string) *errs.Error {
-	key := a.ZoneKey(clip(safeKey(name), 2*maxFullName))
+	key := a.ZoneKey(clip(safeKey(name), 2*rules.MaxFullName))
 	if key == nil {
 		return notFound("zone key", name)
 	}
@@ -153,7 +150,7 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 // resealZoneKeys stores zone keys that were re-encrypted with a new data key.
 func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provisionrv1.ZoneKey) *errs.Error {
 	for _, wanted := range zoneKeys {
-		name := clip(safeKey(wanted.GetMetadata().GetName()), 2*maxFullName)
+		name := clip(safeKey(wanted.GetMetadata().GetName()), 2*rules.MaxFullName)
 		present := a.ZoneKey(name)
 		switch {
 		case present == nil || !bytes.Equal(present.GetPublicKey(), wanted.GetPublicKey()):

@@ -200,3 +200,13 @@ func Living(m *provisionrv1.Machine) bool {
 	}
 	return true
 }
+
+// HasMachines reports whether a pool has a machine that is not gone.
+func (s *Snapshot) HasMachines(pool string) bool {
+	for m := range s.MachinesOf(pool) {
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			return true
+		}
+	}
+	return false
+}

@@ -2,8 +2,11 @@ package state
 
 import (
 	"iter"
+	"net/netip"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -55,4 +58,72 @@ func (s *Snapshot) VpnOf(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 		p = s.PoolAt(p, Wanted(p, m))
 	}
 	return p.GetSpec().GetVpn().GetName()
+}
+
+// VpnRange returns a VPN's range, which must have at least two usable addresses.
+func VpnRange(v *provisionrv1.Vpn) (netip.Prefix, *errs.Error) {
+	name, cidr := v.GetMetadata().GetName(), v.GetSpec().GetCidr()
+	prefix, err := netip.ParsePrefix(cidr)
+	if err != nil || prefix.Addr().Is4In6() {
+		return netip.Prefix{}, errs.New(errs.Invalid, "vpn %s: %q is not a range", name, text.Head(cidr, 63)).WithHint("give a range as 10.90.0.0/16")
+	}
+	if prefix != prefix.Masked() {
+		return netip.Prefix{}, errs.New(errs.Invalid, "vpn %s: %s is not the first address of its range", name, prefix).WithHint("write %s", prefix.Masked())
+	}
+	if prefix.Addr().BitLen()-prefix.Bits() < 2 {
+		return netip.Prefix{}, errs.New(errs.Invalid, "vpn %s: %s has no room for machines", name, prefix).WithHint("give a larger range, as 10.90.0.0/16")
+	}
+	return prefix, nil
+}
+
+// VpnAddresses returns the addresses of machines and peers.
+func (s *Snapshot) VpnAddresses(vpn string) []netip.Addr {
+	var used []netip.Addr
+	add := func(address string) {
+		if addr, err := netip.ParseAddr(address); err == nil {
+			used = append(used, addr)
+		}
+	}
+	for m := range s.VpnMachines(vpn) {
+		add(m.GetStatus().GetVpnAddress())
+	}
+	for p := range s.VpnPeersOf(vpn) {
+		add(p.GetAddress())
+	}
+	return used
+}
+
+// VpnAllocator allocates a VPN's free addresses in ascending order, except the first and last of the range. It does not see addresses that are
+// released after its creation.
+type VpnAllocator struct {
+	vpn    string
+	prefix netip.Prefix
+	used   map[netip.Addr]bool
+	next   netip.Addr
+}
+
+// VpnAllocator returns an allocator of the addresses that are free now.
+func (s *Snapshot) VpnAllocator(v *provisionrv1.Vpn) (*VpnAllocator, *errs.Error) {
+	prefix, err := VpnRange(v)
+	if err != nil {
+		return nil, err
+	}
+	r := &VpnAllocator{vpn: v.GetMetadata().GetName(), prefix: prefix, used: map[netip.Addr]bool{}, next: prefix.Addr().Next()}
+	for _, address := range s.VpnAddresses(r.vpn) {
+		r.used[address] = true
+	}
+	return r, nil
+}
+
+// Allocate takes the next address. It fails with kind Exhausted if there is none.
+func (r *VpnAllocator) Allocate() (string, *errs.Error) {
+	for r.used[r.next] {
+		r.next = r.next.Next()
+	}
+	if !r.prefix.Contains(r.next) || !r.prefix.Contains(r.next.Next()) {
+		return "", errs.New(errs.Exhausted, "vpn %s (%s) has no free address", r.vpn, r.prefix).
+			WithHint("apply a larger range that contains the current one, or delete peers")
+	}
+	r.used[r.next] = true
+	return r.next.String(), nil
 }

@@ -1,4 +1,4 @@
-package fsm
+package rules
 
 import (
 	"slices"
@@ -7,16 +7,21 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func (a *applier) checkPrecondition(p *raftlogv1.Precondition) *errs.Error {
+// maxObject bounds the kind and name in a message, in bytes.
+const maxObject = 1024
+
+// Precondition refuses a conditional write whose object is not as expected. p may be nil.
+func Precondition(s *state.Snapshot, p *raftlogv1.Precondition) *errs.Error {
 	if p == nil {
 		return nil
 	}
-	m, object := a.metadataOf(p.GetKind(), p.GetName()), clip(strings.TrimSuffix(p.GetKind(), "s")+" "+p.GetName(), maxDetail)
+	m, object := metadataOf(s, p.GetKind(), p.GetName()), text.Head(strings.TrimSuffix(p.GetKind(), "s")+" "+p.GetName(), maxObject)
 	current := func(v *provisionrv1.Version) bool { return proto.Equal(v, m.GetVersion()) }
 	switch {
 	case p.GetAbsent() && m != nil:
@@ -30,36 +35,36 @@ func (a *applier) checkPrecondition(p *raftlogv1.Precondition) *errs.Error {
 }
 
 // metadataOf returns nil if there is no such object. A record is named ZONE/NAME and has its zone's metadata.
-func (a *applier) metadataOf(kind, name string) *provisionrv1.Metadata {
+func metadataOf(s *state.Snapshot, kind, name string) *provisionrv1.Metadata {
 	switch kind {
 	case "pools":
-		return a.Pool(name).GetMetadata()
+		return s.Pool(name).GetMetadata()
 	case "machines":
-		return a.Machine(name).GetMetadata()
+		return s.Machine(name).GetMetadata()
 	case "zones":
-		return a.Zone(name).GetMetadata()
+		return s.Zone(name).GetMetadata()
 	case "networks":
-		return a.Network(name).GetMetadata()
+		return s.Network(name).GetMetadata()
 	case "providers":
-		return a.Provider(name).GetMetadata()
+		return s.Provider(name).GetMetadata()
 	case "users":
-		return a.User(name).GetMetadata()
+		return s.User(name).GetMetadata()
 	case "tokens":
-		return a.Token(name).GetMetadata()
+		return s.Token(name).GetMetadata()
 	case "vpns":
-		return a.Vpn(name).GetMetadata()
+		return s.Vpn(name).GetMetadata()
 	case "vpn-peers":
-		return a.VpnPeer(name).GetMetadata()
+		return s.VpnPeer(name).GetMetadata()
 	case "secrets":
-		return a.Secret(name).GetMetadata()
+		return s.Secret(name).GetMetadata()
 	case "workflows":
-		return a.Workflow(name).GetMetadata()
+		return s.Workflow(name).GetMetadata()
 	case "workflow-runs":
-		return a.Run(name).GetMetadata()
+		return s.Run(name).GetMetadata()
 	case "records":
 		zone, record, _ := strings.Cut(name, "/")
-		if owner := a.NameOwner(zone, record); owner != nil && owner.Kind == state.OwnerZone {
-			return a.Zone(zone).GetMetadata()
+		if owner := s.NameOwner(zone, record); owner != nil && owner.Kind == state.OwnerZone {
+			return s.Zone(zone).GetMetadata()
 		}
 	}
 	return nil

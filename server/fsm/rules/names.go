@@ -1,4 +1,4 @@
-package fsm
+package rules
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
@@ -14,7 +15,7 @@ import (
 
 // Limits of static records. A record within them fits in one DNS response.
 const (
-	maxRecords     = 10000
+	MaxRecords     = 10000
 	maxPoolRecords = 1000
 	maxEndpoints   = 32
 	maxAddresses   = 64
@@ -22,17 +23,42 @@ const (
 	maxText        = 1024
 	maxServices    = 32
 	maxCAA         = 16
-	// maxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4).
-	maxFullName = 253
+	maxCAAText     = 255
+	// maxName bounds one label.
+	maxName = 63
+	// MaxFullName bounds a whole name without final dot (RFC 1035 section 2.3.4).
+	MaxFullName = 253
 )
+
+// ValidName reports whether s is a DNS label of lower case (RFC 1123 section 2.1).
+func ValidName(s string) bool {
+	if len(s) == 0 || len(s) > maxName || s[0] == '-' || s[len(s)-1] == '-' {
+		return false
+	}
+	for _, c := range []byte(s) {
+		if c != '-' && (c < '0' || c > '9') && (c < 'a' || c > 'z') {
+			return false
+		}
+	}
+	return true
+}
+
+// Name refuses a name that is not valid for an object of a kind.
+func Name(kind, name string) *errs.Error {
+	if ValidName(name) {
+		return nil
+	}
+	return errs.New(errs.Invalid, "%q is not a name for a %s", text.Head(name, maxName), kind).
+		WithHint("a name is a DNS label: a-z, 0-9 and dashes, at most %d characters", maxName)
+}
 
 // validRecordName reports whether s is a DNS name. Labels may contain underscores (RFC 8552).
 func validRecordName(s string) bool {
-	if len(s) > maxFullName {
+	if len(s) > MaxFullName {
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {
-		if len(label) == 0 || len(label) > maxName || label[0] == '-' || label[len(label)-1] == '-' || !validName(strings.ReplaceAll(label, "_", "x")) {
+		if len(label) == 0 || len(label) > maxName || label[0] == '-' || label[len(label)-1] == '-' || !ValidName(strings.ReplaceAll(label, "_", "x")) {
 			return false
 		}
 	}
@@ -48,58 +74,10 @@ type recordOwner struct {
 	most int
 }
 
-func zoneOwner(z *provisionrv1.Zone) recordOwner {
-	return recordOwner{"zone " + z.GetMetadata().GetName(), z.GetSpec().GetDomain(), true, maxRecords}
-}
-
-func (a *applier) poolOwner(p *provisionrv1.Pool) recordOwner {
-	return recordOwner{"pool " + p.GetMetadata().GetName(), a.Zone(a.ZoneName(p)).GetSpec().GetDomain(), false, maxPoolRecords}
-}
-
-// checkZoneNames validates a zone's records and DNSSEC mode. It refuses reverse domains, because those zones are derived from networks.
-func (a *applier) checkZoneNames(present, zone *provisionrv1.Zone) *errs.Error {
-	name, spec := zone.GetMetadata().GetName(), zone.GetSpec()
-	domain := spec.GetDomain()
-	switch reverse := domain == "arpa" || strings.HasSuffix(domain, ".arpa"); {
-	case reverse && (present == nil || present.GetSpec().GetDomain() != domain):
-		return errs.New(errs.Invalid, "zone %s: the domain %s is reserved for reverse DNS", name, domain).
-			WithHint("the reverse zones of all networks are created automatically")
-	case !slices.Contains([]string{"", "off", "presigned", "online"}, spec.GetDnssec()):
-		return errs.New(errs.Invalid, "zone %s: dnssec is off, presigned or online, not %q", name, clip(spec.GetDnssec(), maxName))
-	case spec.GetDnssec() == "online" && spec.GetTransfer() != nil:
-		return errs.New(errs.Invalid, "zone %s is signed online: it cannot be transferred", name).WithHint("set dnssec to presigned, or remove transfer")
-	}
-	if err := a.judge(func() *errs.Error { return a.checkNesting(present, zone) }); err != nil {
-		return err
-	}
-	return zoneOwner(zone).checkRecords(spec.GetRecords())
-}
-
-// checkNesting refuses nested zones if either is signed: without delegations, a signed zone denies that the inner one exists. Existing
-// nesting is tolerated.
-func (a *applier) checkNesting(present, zone *provisionrv1.Zone) *errs.Error {
-	domain, signed := zone.GetSpec().GetDomain(), isSigned(zone)
-	was := present != nil && present.GetSpec().GetDomain() == domain
-	for other := range a.Zones() {
-		theirs := other.GetSpec().GetDomain()
-		if other.GetMetadata().GetName() == zone.GetMetadata().GetName() || !signed && !isSigned(other) ||
-			!strings.HasSuffix(domain, "."+theirs) && !strings.HasSuffix(theirs, "."+domain) ||
-			was && (isSigned(present) || isSigned(other)) {
-			continue
-		}
-		where := "around"
-		if len(domain) > len(theirs) {
-			where = "within"
-		}
-		return errs.New(errs.Conflict, "zone %s: its domain %s is %s %s of zone %s, and a signed zone denies all names of others within it",
-			zone.GetMetadata().GetName(), domain, where, theirs, other.GetMetadata().GetName()).
-			WithHint("choose domains that are not nested, or set dnssec of both zones to off")
-	}
-	return nil
-}
-
-func isSigned(z *provisionrv1.Zone) bool {
-	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
+// ZoneRecords validates a zone's static records.
+func ZoneRecords(z *provisionrv1.Zone) *errs.Error {
+	owner := recordOwner{"zone " + z.GetMetadata().GetName(), z.GetSpec().GetDomain(), true, MaxRecords}
+	return owner.checkRecords(z.GetSpec().GetRecords())
 }
 
 // checkRecords checks the static records of one owner. The name registry detects conflicts with other owners.
@@ -110,7 +88,7 @@ func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Er
 	seen := make(map[string]bool, len(records))
 	for _, r := range records {
 		if seen[r.GetName()] {
-			return errs.New(errs.Invalid, "%s has two records %s", o.text, clip(r.GetName(), maxName)).WithHint("give one record with all its data")
+			return errs.New(errs.Invalid, "%s has two records %s", o.text, text.Head(r.GetName(), maxName)).WithHint("give one record with all its data")
 		}
 		seen[r.GetName()] = true
 		if err := o.checkRecord(r); err != nil {
@@ -123,12 +101,12 @@ func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Er
 func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 	name, apex := r.GetName(), r.GetName() == "@"
 	refuse := func(format string, args ...any) *errs.Error {
-		return errs.New(errs.Invalid, "record %s of %s: %s", clip(name, maxName), o.text, fmt.Sprintf(format, args...))
+		return errs.New(errs.Invalid, "record %s of %s: %s", text.Head(name, maxName), o.text, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case apex && !o.apex:
 		return refuse("set records for the domain itself in its zone")
-	case !apex && (!validRecordName(name) || len(name)+1+len(o.domain) > maxFullName):
+	case !apex && (!validRecordName(name) || len(name)+1+len(o.domain) > MaxFullName):
 		return refuse("this is not a name").WithHint("a name is labels of a-z, 0-9, dashes and underscores, separated by dots")
 	case strings.HasSuffix(name, ".role"):
 		return refuse("names below role are reserved for roles")
@@ -142,7 +120,7 @@ func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 	case cname != "" && others > 0:
 		return refuse("an alias excludes everything else (RFC 1034 section 3.6.2)")
 	case cname != "" && (!o.target(cname) || dnszone.Target(cname, o.domain) == name+"."+o.domain):
-		return refuse("%q is not another name", clip(cname, maxName))
+		return refuse("%q is not another name", text.Head(cname, maxName))
 	}
 	return o.checkData(r, refuse)
 }
@@ -153,23 +131,23 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 	}
 	for _, address := range r.GetAddresses() {
 		if addr, err := netip.ParseAddr(address); err != nil || addr.Zone() != "" {
-			return refuse("%q is not an address", clip(address, maxName))
+			return refuse("%q is not an address", text.Head(address, maxName))
 		}
 	}
-	for _, text := range r.GetText() {
-		if len(text) == 0 || len(text) > maxText {
-			return refuse("a text has 1 to %d bytes, not %d", maxText, len(text))
+	for _, t := range r.GetText() {
+		if len(t) == 0 || len(t) > maxText {
+			return refuse("a text has 1 to %d bytes, not %d", maxText, len(t))
 		}
 	}
 	for _, s := range r.GetServices() {
 		if port := s.GetPort(); port == 0 || max(port, s.GetPriority(), s.GetWeight()) > 65535 || !o.target(s.GetTarget()) {
-			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, clip(s.GetTarget(), maxName)).
+			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, text.Head(s.GetTarget(), maxName)).
 				WithHint("give a port of at least 1, and a DNS name as the target")
 		}
 	}
 	for _, caa := range r.GetCaa() {
-		if _, _, _, ok := dnszone.ParseCAA(caa); !ok || len(caa) > maxFact {
-			return refuse("%q is not a caa", clip(caa, maxName)).WithHint(`write it as 0 issue "ca.example.net"`)
+		if _, _, _, ok := dnszone.ParseCAA(caa); !ok || len(caa) > maxCAAText {
+			return refuse("%q is not a caa", text.Head(caa, maxName)).WithHint(`write it as 0 issue "ca.example.net"`)
 		}
 	}
 	return nil
@@ -179,9 +157,9 @@ func (o recordOwner) target(name string) bool {
 	return name != "" && validRecordName(dnszone.Target(name, o.domain))
 }
 
-// checkPoolNames validates a pool's DNS names other than aliases.
-func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
-	owner := a.poolOwner(p)
+// PoolNames validates a pool's DNS names other than aliases.
+func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
+	owner := recordOwner{"pool " + p.GetMetadata().GetName(), s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), false, maxPoolRecords}
 	if err := owner.checkRecords(p.GetSpec().GetRecords()); err != nil {
 		return err
 	}
@@ -191,16 +169,16 @@ func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
 	for _, e := range p.GetSpec().GetEndpoints() {
 		name := state.EndpointName(p.GetMetadata().GetName(), e)
 		switch protocol := e.GetProtocol(); {
-		case !validName(e.GetService()) || len(e.GetService()) > 15 || protocol != "" && protocol != "tcp" && protocol != "udp" ||
+		case !ValidName(e.GetService()) || len(e.GetService()) > 15 || protocol != "" && protocol != "tcp" && protocol != "udp" ||
 			e.GetPort() == 0 || e.GetPort() > 65535:
-			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", clip(e.GetService(), maxName), owner.text).
+			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", text.Head(e.GetService(), maxName), owner.text).
 				WithHint("an endpoint is a service name of at most 15 characters (RFC 6335), tcp or udp, and a port")
-		case len(name)+1+len(owner.domain) > maxFullName:
+		case len(name)+1+len(owner.domain) > MaxFullName:
 			return errs.New(errs.Invalid, "endpoint %s of %s: its name would be too long", e.GetService(), owner.text)
 		}
 	}
 	seen := map[string]bool{}
-	for i, n := range slices.Collect(a.PoolNames(p)) {
+	for i, n := range slices.Collect(s.PoolNames(p)) {
 		// Its own name and aliases come first; these may repeat each other.
 		if seen[n.Name] && i > len(p.GetSpec().GetAliases()) {
 			return errs.New(errs.Invalid, "%s has the name %s twice", owner.text, n.Name)
@@ -209,3 +187,6 @@ func (a *applier) checkPoolNames(p *provisionrv1.Pool) *errs.Error {
 	}
 	return nil
 }
+
+// ValidOrigin reports whether s is the name of a zone; those of classless ranges have a slash (RFC 2317).
+func ValidOrigin(s string) bool { return validRecordName(strings.ReplaceAll(s, "/", "x")) }

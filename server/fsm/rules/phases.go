@@ -1,0 +1,47 @@
+package rules
+
+import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+// Rank orders phases: a machine never goes to a lower rank. Working machines move freely among the phases of one rank.
+func Rank(p provisionrv1.Phase) int {
+	switch p {
+	case provisionrv1.Phase_PHASE_PENDING:
+		return 1
+	case provisionrv1.Phase_PHASE_LAUNCHING:
+		return 2
+	case provisionrv1.Phase_PHASE_BOOTING:
+		return 3
+	case provisionrv1.Phase_PHASE_JOINING:
+		return 4
+	case provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED,
+		provisionrv1.Phase_PHASE_UNREACHABLE:
+		return 5
+	case provisionrv1.Phase_PHASE_FAILED:
+		return 6
+	case provisionrv1.Phase_PHASE_DRAINING:
+		return 7
+	case provisionrv1.Phase_PHASE_TERMINATING:
+		return 8
+	case provisionrv1.Phase_PHASE_GONE:
+		return 9
+	}
+	return 0
+}
+
+// MayMove reports whether a phase transition is allowed after the given number of launch attempts.
+func MayMove(from, to provisionrv1.Phase, attempts uint32) bool {
+	switch {
+	case Rank(to) == 0 || Rank(from) == 0 || from == provisionrv1.Phase_PHASE_GONE:
+		return false
+	case from == to:
+		return true
+	case to == provisionrv1.Phase_PHASE_LAUNCHING:
+		// Only BeginLaunch may: the launch request must be committed with it.
+		return false
+	case to == provisionrv1.Phase_PHASE_GONE:
+		return from == provisionrv1.Phase_PHASE_TERMINATING || attempts == 0
+	case attempts == 0 && Rank(to) <= Rank(provisionrv1.Phase_PHASE_UNREACHABLE):
+		return false
+	}
+	return Rank(to) >= Rank(from)
+}

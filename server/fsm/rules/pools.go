@@ -1,0 +1,63 @@
+package rules
+
+import (
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// References checks, after all objects are written, that their references exist.
+func References(s *state.Snapshot, objects []*provisionrv1.Object) *errs.Error {
+	for _, o := range objects {
+		if n := o.GetNetwork(); n != nil {
+			if p := n.GetSpec().GetProvider(); p != "" && s.Provider(p) == nil {
+				return errs.New(errs.Invalid, "network %s names provider %s, which does not exist", n.GetMetadata().GetName(), text.Head(p, maxName))
+			}
+		}
+		p := o.GetPool()
+		if p == nil {
+			continue
+		}
+		name := p.GetMetadata().GetName()
+		if provider := state.ProviderName(p); s.Provider(provider) == nil {
+			return errs.New(errs.Invalid, "pool %s names provider %s, which does not exist", name, text.Head(provider, maxName))
+		}
+		if vpn := p.GetSpec().GetVpn(); vpn != nil && s.Vpn(vpn.GetName()) == nil {
+			return errs.New(errs.Invalid, "pool %s names vpn %s, which does not exist", name, text.Head(vpn.GetName(), maxName))
+		}
+		network := s.NetworkOf(p)
+		if network == nil && p.GetSpec().GetNetwork() != "" {
+			return errs.New(errs.Invalid, "pool %s names network %s, which does not exist", name, text.Head(p.GetSpec().GetNetwork(), maxName))
+		}
+		if owner := network.GetSpec().GetProvider(); owner != "" && owner != state.ProviderName(p) {
+			return errs.New(errs.Invalid, "pool %s is of provider %s, its network %s of provider %s",
+				name, state.ProviderName(p), network.GetMetadata().GetName(), owner)
+		}
+	}
+	return nil
+}
+
+// KeepsPlace refuses to move a pool that has machines to another provider, network or zone.
+func KeepsPlace(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+	moved := state.ProviderName(present) != state.ProviderName(pool) || s.ZoneName(present) != s.ZoneName(pool) ||
+		s.NetworkOf(present).GetMetadata().GetName() != s.NetworkOf(pool).GetMetadata().GetName()
+	if !moved || !s.HasMachines(pool.GetMetadata().GetName()) {
+		return nil
+	}
+	return errs.New(errs.Conflict, "pool %s has machines: its provider, network and zone cannot change", pool.GetMetadata().GetName()).
+		WithHint("scale the pool to 0 first, or make another pool")
+}
+
+// Size refuses a size that the pool's scaling or expiry would take back at once.
+func Size(pool *provisionrv1.Pool, size uint32) *errs.Error {
+	name, s, expired := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling(), pool.GetFleet().GetExpired()
+	switch {
+	case expired && size > 0:
+		return errs.New(errs.Conflict, "pool %s has expired", name).WithHint("change or remove its spec.ttl first")
+	case !expired && s != nil && (size < s.GetMin() || size > s.GetMax()):
+		return errs.New(errs.Conflict, "pool %s cannot have size %d: it scales between %d and %d", name, size, s.GetMin(), s.GetMax()).
+			WithHint("change spec.scaling.min or spec.scaling.max")
+	}
+	return nil
+}
