@@ -1,6 +1,7 @@
 package host
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"path"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // maxRead bounds the size of a file that ReadFile accepts.
@@ -38,38 +41,49 @@ func (h Host) Open() (*os.Root, error) {
 	return root, nil
 }
 
-// ReadFile returns the content of the file at an absolute path, at most 64 MiB.
+// ReadFile returns the content of the file at an absolute path, at most 64 MiB. It follows symbolic links within the root. A pipe
+// without a writer is empty.
 func (h Host) ReadFile(name string) ([]byte, error) {
-	data, err := h.ReadPlain(name, maxRead+1)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		data, err = h.readFile(name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxRead {
-		return nil, fmt.Errorf("cannot read %s: larger than %d bytes", name, maxRead)
-	}
-	return data, nil
-}
-
-// readFile is the slow path of ReadFile. It follows symbolic links within the root.
-func (h Host) readFile(name string) ([]byte, error) {
 	root, err := h.Open()
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
-	f, err := root.Open(relative(h.Resolve(name)))
+	f, err := root.OpenFile(relative(h.Resolve(name)), os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxRead+1))
-	if err != nil {
+	var b bytes.Buffer
+	b.Grow(os.Getpagesize()) // many files in /proc/sys answer only the first read
+	if _, err := b.ReadFrom(io.LimitReader(f, maxRead+1)); err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}
-	return data, nil
+	if b.Len() > maxRead {
+		return nil, fmt.Errorf("cannot read %s: larger than %d bytes", name, maxRead)
+	}
+	return b.Bytes(), nil
+}
+
+// Resolve follows the symbolic links in a path's directories as in a chroot, but not its last element. If that fails, as on a kernel
+// without openat2, it returns the path unchanged.
+func (h Host) Resolve(name string) string {
+	root, err := unix.Open(h.Root, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return name
+	}
+	defer unix.Close(root)
+	dir, err := unix.Openat2(root, path.Dir(path.Clean("/" + name))[1:]+"/.", &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT})
+	if err != nil {
+		return name
+	}
+	defer unix.Close(dir)
+	below, err1 := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", dir))
+	top, err2 := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", root))
+	if err1 != nil || err2 != nil || !strings.HasPrefix(below, top) {
+		return name
+	}
+	return path.Join("/", strings.TrimPrefix(below, top), path.Base(name))
 }
 
 // WriteFile atomically and durably replaces the file at an absolute path. The directory must exist. A symbolic link at the path is

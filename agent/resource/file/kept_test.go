@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/resource/file"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -65,7 +66,7 @@ func TestDirectoriesOnTheWayBelongToWhoHasFilesInThem(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]uint32{"var/log": 0, "var/log/asterisk": 1234, "var/log/asterisk/a": 1234, "srv/shared": 0, "srv/shared/a": 1234} {
-		st, err := h.StatPlain("/" + name)
+		st, err := conffile.Stat(&h, "/"+name)
 		if err != nil || st.Uid != want {
 			t.Errorf("%s belongs to %d, want %d, %v", name, st.Uid, want, err)
 		}

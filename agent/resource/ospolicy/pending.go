@@ -105,7 +105,7 @@ func (p *pending) due() (bool, error) {
 
 // modTime returns a file's modification time, or zero if it does not exist.
 func (p *pending) modTime(name string) time.Time {
-	st, err := p.host.StatPlain(name)
+	st, err := conffile.Stat(p.host, name)
 	if err != nil {
 		return time.Time{}
 	}
@@ -124,7 +124,7 @@ func (p *pending) startQuery(ctx context.Context) error {
 
 // describe describes the pending upgrades, or returns "".
 func (p *pending) describe() string {
-	answer, err := p.host.ReadPlain(answerPath, maxAnswer)
+	answer, err := conffile.Read(p.host, answerPath, maxAnswer)
 	if err != nil {
 		return "" // there is none yet
 	}

@@ -59,7 +59,7 @@ func bootTime(h *host.Host) time.Time {
 
 // changedSince reports whether a file changed after boot. If an older change has not taken effect, another reboot will not help.
 func changedSince(h *host.Host, name string, booted time.Time) bool {
-	st, err := h.StatPlain(h.Resolve(name))
+	st, err := conffile.Stat(h, h.Resolve(name))
 	return err == nil && time.Unix(st.Ctim.Unix()).After(booted)
 }
 

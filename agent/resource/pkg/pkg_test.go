@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -370,7 +371,7 @@ func TestHoldsKeepDnfConfPrivate(t *testing.T) {
 	if err := errors.Join(os.Chmod(h.Root+dnfConf, 0o600), (&dnf{host: &h}).setHolds(t.Context(), []string{"vim"}, nil)); err != nil {
 		t.Fatal(err)
 	}
-	if st, err := h.StatPlain(dnfConf); err != nil || st.Mode&0o777 != 0o600 {
+	if st, err := conffile.Stat(&h, dnfConf); err != nil || st.Mode&0o777 != 0o600 {
 		t.Errorf("mode %o, %v", st.Mode, err)
 	}
 }

@@ -147,27 +147,16 @@ func elements(name string) []string {
 
 // Open opens a file for reading, and follows links as Read does. It does not block on a pipe.
 func Open(h *host.Host, name string) (*os.File, error) {
-	const flags = os.O_RDONLY | syscall.O_NONBLOCK | syscall.O_NOCTTY
-	if fd, err := h.OpenPlain(name, flags); err == nil {
-		return os.NewFile(uintptr(fd), name), nil
-	}
 	dir, base, err := Parent(h, name, false)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	return dir.OpenFile(base, flags, 0)
+	return dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 }
 
 // OpenDir opens a directory, and follows links as Parent does.
 func OpenDir(h *host.Host, name string) (*os.File, error) {
-	fd, err := h.OpenPlain(name, syscall.O_RDONLY|syscall.O_DIRECTORY)
-	if err == nil {
-		return os.NewFile(uintptr(fd), name), nil
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
 	dir, err := openDir(h, name, false, nil)
 	if err != nil {
 		return nil, err
@@ -179,10 +168,6 @@ func OpenDir(h *host.Host, name string) (*os.File, error) {
 // Read returns up to max+1 bytes of a file, so that callers can detect a larger one. If the file is a symbolic link, its target must
 // be within the link's directory.
 func Read(h *host.Host, name string, max int64) ([]byte, error) {
-	b, err := h.ReadPlain(name, max+1)
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		return b, err
-	}
 	dir, base, err := Parent(h, name, false)
 	if err != nil {
 		return nil, err

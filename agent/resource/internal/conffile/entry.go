@@ -155,9 +155,6 @@ func CheckAbsent(h *host.Host, name string) (string, error) {
 
 // Save returns a file's current state for Restore.
 func Save(h *host.Host, name string) (converge.SavedFile, error) {
-	if target, err := h.ReadlinkPlain(name); err == nil {
-		return converge.SavedFile{Path: name, Link: target}, nil
-	}
 	saved := converge.SavedFile{Path: name}
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)

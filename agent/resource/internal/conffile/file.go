@@ -64,30 +64,6 @@ func Check(h *host.Host, f *File, seen *Seen) (string, error) {
 	if seen.unchanged(h, f) {
 		return "", nil
 	}
-	content, st, err := h.ReadRegular(f.Path, maxRead+1)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return missing(f), nil
-	case err == nil && !f.Absent:
-		return compare(&st, content, f, seen), nil
-	}
-	return checkByWalk(h, f, seen)
-}
-
-// unchanged reports whether the cached comparison is still valid.
-func (s *Seen) unchanged(h *host.Host, f *File) bool {
-	// The desired owner can change too: an account may be recreated with another UID.
-	if f.Absent || s.at.IsZero() || time.Since(s.at) >= FullEvery || f.owner() != ownerOf(&s.stat) {
-		return false
-	}
-	st, err := Stat(h, f.Path)
-	return err == nil && same(&s.stat, &st)
-}
-
-func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
-
-// checkByWalk is the slow path of Check, for paths with symbolic links and files that are not regular.
-func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	dir, base, info, err := lookup(h, f.Path)
 	defer closeDir(dir)
 	switch {
@@ -110,6 +86,18 @@ func checkByWalk(h *host.Host, f *File, seen *Seen) (string, error) {
 	}
 	return compare(statOf(info), content, f, seen), nil
 }
+
+// unchanged reports whether the cached comparison is still valid.
+func (s *Seen) unchanged(h *host.Host, f *File) bool {
+	// The desired owner can change too: an account may be recreated with another UID.
+	if f.Absent || s.at.IsZero() || time.Since(s.at) >= FullEvery || f.owner() != ownerOf(&s.stat) {
+		return false
+	}
+	st, err := Stat(h, f.Path)
+	return err == nil && same(&s.stat, &st)
+}
+
+func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
 
 func missing(f *File) string {
 	if f.Absent {
@@ -221,12 +209,13 @@ func Remove(h *host.Host, name string) error { return Apply(h, &File{Path: name,
 
 func read(dir *os.Root, base, name string, max int64) ([]byte, error) {
 	// O_NONBLOCK: opening a pipe that took the file's place must not wait for a writer.
-	file, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	file, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}
 	defer file.Close()
 	var b bytes.Buffer
+	b.Grow(os.Getpagesize()) // many files in /proc/sys answer only the first read
 	if _, err := io.Copy(&b, io.LimitReader(file, max+1)); err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}

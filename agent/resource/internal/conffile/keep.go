@@ -93,9 +93,6 @@ func link(dir *os.Root, base string, to *os.Root, name string) error {
 // original, the error is fs.ErrNotExist.
 func Before(h *host.Host, name string) (syscall.Stat_t, error) {
 	kept := keptPath(name)
-	if target, _ := h.ReadlinkPlain(kept); target == nothing { // the common case, in one lookup
-		return syscall.Stat_t{}, fs.ErrNotExist
-	}
 	st, err := Stat(h, kept)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Stat(h, name)

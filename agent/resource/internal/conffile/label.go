@@ -21,7 +21,7 @@ func Label(h *host.Host, arguments ...string) error {
 	if last := arguments[len(arguments)-1]; strings.HasPrefix(last, StateDir+"/") {
 		return nil // only the agent reads it
 	}
-	if _, err := h.StatPlain(selinux); err != nil {
+	if _, err := Stat(h, selinux); err != nil {
 		return nil
 	}
 	_, err := command.Run(context.Background(), h, host.Command{Path: "restorecon", Args: arguments, Timeout: labelTimeout})

@@ -133,8 +133,9 @@ func readDir(h *host.Host, name string) ([]fs.DirEntry, error) {
 
 // Stat returns the status of a path without following a final link.
 func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
-	st, err := h.StatPlain(name)
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
+	var st syscall.Stat_t
+	if path.Clean("/"+name) == "/" {
+		err := syscall.Stat(h.Root, &st)
 		return st, err
 	}
 	dir, _, info, err := lookup(h, name)
