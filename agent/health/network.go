@@ -1,17 +1,14 @@
 package health
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,8 +20,8 @@ import (
 // maxBody bounds how much of an answer is searched for the expected text, in bytes.
 const maxBody = 1 << 20
 
-// maxResponse bounds a whole response, because http.ReadResponse does not limit the headers.
-const maxResponse = 2 * maxBody
+// maxHeader bounds the header of an answer, in bytes.
+const maxHeader = 1 << 20
 
 // tcp connects to a port at the machine's own address, so that a service bound only to loopback fails the check.
 func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds bool, found string) {
@@ -40,37 +37,18 @@ func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds 
 	return true, to + " takes connections"
 }
 
-// http sends one GET request. It avoids http.Client, which would add a megabyte to the agent.
+// http sends one GET request, without a proxy, and follows no redirect.
 func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool, found string) {
-	u, err := url.Parse(address)
-	if err != nil {
-		return false, "the address cannot be read"
-	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return false, "the address cannot be requested"
 	}
-	req.Close = true
-	port := cmp.Or(u.Port(), map[string]string{"https": "443"}[u.Scheme], "80")
-	conn, err := x.dial(ctx, "tcp", net.JoinHostPort(u.Hostname(), port))
-	if err != nil {
-		return false, reason(err)
+	transport := &http.Transport{
+		DialContext: x.dial, MaxResponseHeaderBytes: maxHeader, DisableKeepAlives: true, DisableCompression: true,
 	}
-	defer func() { _ = conn.Close() }() // only read from
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	defer stop()
-	stream := conn
-	if u.Scheme == "https" {
-		secure := tls.Client(conn, &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.Hostname()})
-		if err := secure.HandshakeContext(ctx); err != nil {
-			return false, reason(err)
-		}
-		stream = secure
-	}
-	if err := req.Write(stream); err != nil {
-		return false, reason(err)
-	}
-	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(stream, maxResponse)), req)
+	// A connection that is still being opened outlives its request until this call.
+	defer transport.CloseIdleConnections()
+	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return false, reason(err)
 	}

@@ -11,10 +11,8 @@ import (
 	"hash"
 	"io"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
@@ -31,48 +29,26 @@ const (
 
 // Client downloads files. It is safe for concurrent use.
 type Client struct {
-	// transports are tried in turn until a server answers.
-	transports []*transport
-	silence    time.Duration
+	// ways are tried in turn until a server answers.
+	ways    []*http.Client
+	silence time.Duration
 }
 
 // New returns a Client for a machine. A proxy for all programs is used for every host not in noProxy. A proxy for packages only is
 // used as a fallback.
 func New(m *agentv1.MachineComponent) (*Client, error) {
-	via, err := url.Parse(m.GetHttpProxy())
-	if err != nil {
-		return nil, errs.New(errs.Invalid, "cannot use proxy %q: %w", Redacted(m.GetHttpProxy()), err)
+	proxy := m.GetHttpProxy()
+	if _, err := url.Parse(proxy); err != nil {
+		return nil, errs.New(errs.Invalid, "cannot use the proxy: %w", withoutURL(err))
 	}
 	c := &Client{silence: silence}
-	if m.GetHttpProxy() == "" || !m.GetProxyEnvironment() {
-		c.transports = append(c.transports, &transport{})
+	if proxy == "" || !m.GetProxyEnvironment() {
+		c.ways = append(c.ways, newWay("", nil))
 	}
-	if m.GetHttpProxy() != "" {
-		c.transports = append(c.transports, &transport{proxy: via, noProxy: m.GetNoProxy()})
+	if proxy != "" {
+		c.ways = append(c.ways, newWay(proxy, m.GetNoProxy()))
 	}
 	return c, nil
-}
-
-// Direct reports whether a URL is reached without the proxy.
-func Direct(u *url.URL, noProxy []string) bool {
-	host := strings.ToLower(u.Hostname())
-	addr, err := netip.ParseAddr(host)
-	if host == "localhost" || err == nil && addr.IsLoopback() {
-		return true
-	}
-	for _, n := range noProxy {
-		n = strings.ToLower(n)
-		prefix, notPrefix := netip.ParsePrefix(n)
-		switch domain := strings.TrimPrefix(strings.TrimPrefix(n, "*"), "."); {
-		case n == "*", n == host, n == strings.ToLower(u.Host):
-			return true
-		case err == nil && notPrefix == nil && prefix.Contains(addr):
-			return true
-		case err != nil && domain != "" && strings.HasSuffix(host, "."+domain):
-			return true
-		}
-	}
-	return false
 }
 
 // Bytes fetches at most max bytes whose hash is sum.
@@ -142,7 +118,7 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 	defer stalled.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u, nil)
 	if err != nil {
-		return err
+		return withoutURL(err)
 	}
 	if offset > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
@@ -150,7 +126,7 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 			req.Header.Set("If-Range", validator)
 		}
 	}
-	resp, err := c.send(ctx, req)
+	resp, err := c.send(req, stalled)
 	if err != nil {
 		return err
 	}
@@ -167,15 +143,16 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 	return f(resp)
 }
 
-// send returns the response of the first transport that gets one.
-func (c *Client) send(ctx context.Context, req *http.Request) (*http.Response, error) {
+// send returns the response of the first way that gets one. Each has the whole time until the request counts as stalled.
+func (c *Client) send(req *http.Request, stalled *time.Timer) (*http.Response, error) {
 	var failed []error
-	for _, way := range c.transports {
-		resp, err := way.do(ctx, req)
+	for _, way := range c.ways {
+		stalled.Reset(c.silence)
+		resp, err := way.Do(req)
 		if err == nil {
 			return resp, nil
 		}
-		failed = append(failed, err)
+		failed = append(failed, withoutURL(err))
 	}
 	return nil, errors.Join(failed...)
 }

@@ -1,7 +1,11 @@
 package fetch
 
 import (
+	"bytes"
+	"compress/gzip"
+	"context"
 	"crypto/sha256"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -26,8 +30,9 @@ func TestDirect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := Direct(u, none); got != want {
-			t.Errorf("%s: %v", raw, got)
+		via, err := newWay("http://proxy.example", none).Transport.(*http.Transport).Proxy(&http.Request{URL: u})
+		if err != nil || (via == nil) != want {
+			t.Errorf("%s: proxy %v, %v", raw, via, err)
 		}
 	}
 }
@@ -71,8 +76,11 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// tunnels is a proxy that only opens tunnels, for who has its password, and counts them.
-type tunnels struct{ opened int }
+// tunnels is a proxy that only opens tunnels, all to one server, for who has its password, and counts them.
+type tunnels struct {
+	to     string
+	opened int
+}
 
 func (p *tunnels) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if user, password, _ := (&http.Request{Header: http.Header{"Authorization": r.Header["Proxy-Authorization"]}}).BasicAuth(); user != "u" || password != "p" {
@@ -83,7 +91,7 @@ func (p *tunnels) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		return
 	}
-	there, err := net.Dial("tcp", r.Host)
+	there, err := net.Dial("tcp", p.to)
 	if err != nil {
 		w.WriteHeader(http.StatusBadGateway)
 		return
@@ -122,7 +130,7 @@ func TestWays(t *testing.T) {
 		}
 	}))
 	defer secure.Close()
-	counter := &tunnels{}
+	counter := &tunnels{to: secure.Listener.Addr().String()}
 	proxy := httptest.NewServer(counter)
 	defer proxy.Close()
 	via := strings.Replace(proxy.URL, "//", "//u:p@", 1)
@@ -145,12 +153,18 @@ func TestWays(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, way := range client.transports {
-				way.tls = secure.Client().Transport.(*http.Transport).TLSClientConfig
-				way.resolve = func(string) string { return secure.Listener.Addr().String() }
-			}
-			if name == "second way" {
-				client.transports[0].resolve = func(string) string { return "127.0.0.1:1" }
+			for _, way := range client.ways {
+				transport := way.Transport.(*http.Transport)
+				transport.TLSClientConfig = secure.Client().Transport.(*http.Transport).TLSClientConfig
+				transport.DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
+					switch {
+					case address == proxy.Listener.Addr().String():
+						return net.Dial(network, address)
+					case name == "second way":
+						return nil, errors.New("unreachable")
+					}
+					return net.Dial(network, counter.to)
+				}
 			}
 			counter.opened = 0
 			got, err := client.Bytes(t.Context(), []string{c.url}, sum[:], 100)
@@ -185,5 +199,25 @@ func TestOnlyTheHeaderIsLimited(t *testing.T) {
 		if _, err := c.Bytes(t.Context(), []string{s.URL + path}, sum[:], 4<<20); (err != nil) != fails {
 			t.Errorf("%s: %v", path, err)
 		}
+	}
+}
+
+func TestContentIsNotDecompressed(t *testing.T) {
+	var packed bytes.Buffer
+	if err := gzip.NewWriter(&packed).Close(); err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		w.Write(packed.Bytes())
+	}))
+	defer s.Close()
+	c, err := New(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256(packed.Bytes())
+	if _, err := c.Bytes(t.Context(), []string{s.URL}, sum[:], 100); err != nil {
+		t.Error(err)
 	}
 }
