@@ -208,13 +208,12 @@ bench-boot: prerequisites build ## Time from apply to a ready and proven pool, b
 	@tools/bench-boot
 
 .PHONY: bench-agent
-bench-agent: prerequisites build ## Measure the agent's size, idle cost and second converge run (root)
+bench-agent: prerequisites build ## Measure the agent's memory, idle cost and second converge run (root)
 	@tools/bench-agent
 
 .PHONY: bench-converge
-bench-converge: prerequisites build ## Measure converging beside Puppet, Ansible, CFEngine and apt, and how long drift lasts (root)
+bench-converge: prerequisites build ## Measure converging beside Puppet, and how long drift lasts (root)
 	@tools/bench-converge/run
-	@[ ! -x tools/bench-first-converge ] || tools/bench-first-converge
 	@tools/bench-drift
 
 .PHONY: bench-raft
