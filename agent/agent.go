@@ -27,6 +27,7 @@ import (
 	"github.com/provisionr/provisionr/agent/upgrade"
 	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/agent/watch"
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -351,6 +352,12 @@ func (a *Agent) connected(server string) {
 // handleRun reports a finished run and schedules proofs.
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
+	if before == nil {
+		// Once a run is reported, the machine may serve.
+		if err := a.config.Host.Remove(cloudinit.FirstBootPath); err != nil {
+			a.config.Logger.Warn("cannot record the end of the first boot", "error", err)
+		}
+	}
 	s, _ := r.Epoch.(*desired.State)
 	a.proofs.applied.Store(s)
 	a.status.recordRun(r)

@@ -20,6 +20,9 @@ func TestAdoptGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden(t, "adopt.golden", script)
+	if strings.Contains(string(script), cloudinit.FirstBootPath) {
+		t.Error("the script marks a machine that may be in service as new")
+	}
 	bad := seed()
 	bad.FQDN = "web-1'; reboot; '"
 	if _, err := cloudinit.Adopt(bad); !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), bad.JoinToken) {

@@ -14,6 +14,9 @@ const MaxSize = 16 << 10
 // Paths on the machine. The agent reads BootstrapPath.
 const (
 	BootstrapPath = "/etc/provisionr/bootstrap.json"
+	// FirstBootPath marks a machine that has never served. cloud-init writes it once per instance, and [Adopt] never does. A reboot
+	// removes it, and so does the agent before it reports its first run.
+	FirstBootPath = "/run/provisionr-first-boot"
 	AgentUnit     = "provisionr-agent.service"
 	BootstrapUnit = "provisionr-bootstrap.service"
 
@@ -63,6 +66,7 @@ func Render(s Seed) ([]byte, error) {
 	for _, f := range files {
 		writeFile(&b, f)
 	}
+	b.WriteString("- path: " + FirstBootPath + "\n")
 	// One command enables both units, because each systemd reload adds a quarter of a second to the boot. Without --no-block the rest
 	// of the boot would wait for the download.
 	b.WriteString("runcmd:\n")

@@ -37,8 +37,6 @@ type Command struct {
 	Stdin io.Reader
 	// Timeout kills the process group. Zero means 60 s.
 	Timeout time.Duration
-	// Unsynced turns fsync and related calls into no-ops for the command and its children, if possible. The caller must sync.
-	Unsynced bool
 }
 
 // Result is how a command ended. Output is bounded to its last 64 KiB each.

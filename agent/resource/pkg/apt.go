@@ -11,20 +11,19 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
-)
-
-const (
-	listsDir = packager.ListsDir
-	// settledPath exists once the first transaction has ended, after which the machine may be in service.
-	settledPath = conffile.StateDir + "/packages-settled"
 )
 
 // ownLock stops apt-get from taking the lock that the agent already holds.
 var ownLock = []string{"-o", "Debug::NoLocking=1"}
 
-// keepConffiles are the dpkg options that keep existing configuration files.
-var keepConffiles = []string{"--force-confdef", "--force-confold"}
+// synced has dpkg sync each unpacked file, even where the image's dpkg.cfg says otherwise. unsynced is for a machine that has never
+// served.
+var (
+	synced   = []string{"-o", "Dpkg::Options::=--refuse-unsafe-io"}
+	unsynced = []string{"-o", "Dpkg::Options::=--force-unsafe-io", "-o", "Dpkg::Use-Pty=0"}
+)
 
 // apt manages packages on Debian and Ubuntu.
 type apt struct {
@@ -52,7 +51,7 @@ func (a *apt) read(context.Context) (*installed, error) {
 	if interrupted {
 		all.troubles = append(all.troubles, "dpkg was interrupted")
 	}
-	if conffile.Exists(a.host, journalPath) {
+	if conffile.Exists(a.host, unsyncedPath) {
 		all.troubles = append(all.troubles, "a package transaction was interrupted")
 	}
 	if hasStalePolicy(a.host) {
@@ -61,7 +60,7 @@ func (a *apt) read(context.Context) (*installed, error) {
 	return &all, nil
 }
 
-// begin takes dpkg's lock, blocks service starts and defers man-db's index.
+// begin takes dpkg's lock and blocks service starts.
 func (a *apt) begin(ctx context.Context) (func() error, error) {
 	unlock, err := packager.Lock(ctx, a.host, packager.FrontendLock, a.limits.lock)
 	if err != nil {
@@ -70,11 +69,11 @@ func (a *apt) begin(ctx context.Context) (func() error, error) {
 	if err := denyServices(a.host); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot block service starts: %w", err), unlock())
 	}
-	scheduleIndex, err := a.deferManIndex()
-	if err != nil {
-		return nil, errors.Join(err, allowServices(a.host), unlock())
+	end := func() error { return errors.Join(allowServices(a.host), unlock()) }
+	if err := a.restoreManIndex(); err != nil {
+		return nil, errors.Join(err, end())
 	}
-	return func() error { return errors.Join(scheduleIndex(ctx), allowServices(a.host), unlock()) }, nil
+	return end, nil
 }
 
 // transact applies a change. If the lists lack a package, it updates them and tries once more.
@@ -105,58 +104,32 @@ func (a *apt) update(ctx context.Context) error {
 	return packager.Update(ctx, a.host, a.limits.update)
 }
 
-// change carries out one transaction, under a journal.
+// change carries out one transaction.
 func (a *apt) change(ctx context.Context, c *change) error {
-	var adds []stanza
-	if len(c.remove) == 0 {
-		var err error
-		if adds, err = a.resolve(ctx, c.install); err != nil {
-			return err
-		}
-	}
-	if c.onlyAdditions && len(adds) == 0 {
+	if c.onlyAdditions {
 		if others, err := a.sideEffects(ctx, c); err != nil || len(others) > 0 {
 			return err
 		}
 	}
-	j := a.newJournal(c.install, adds)
-	if len(adds) > 0 && a.mayLeaveUnsynced() {
-		j.Before = a.saveDatabase()
+	if !conffile.Exists(a.host, cloudinit.FirstBootPath) {
+		return a.install(ctx, c, synced)
 	}
-	err := a.writeJournal(j)
-	if err != nil {
+	if err := a.beginUnsynced(); err != nil {
 		return err
 	}
-	if len(adds) > 0 {
-		err = a.add(ctx, j, adds)
-	}
-	if len(adds) == 0 || err != nil && !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.Exhausted) {
-		// apt-get may succeed where dpkg failed. It can change installed packages, which a rollback would not undo.
-		if len(j.Before) > 0 {
-			j.Before = nil
-			if err := errors.Join(a.sync(), a.writeJournal(j)); err != nil {
-				return err
-			}
-		}
-		err = a.install(ctx, c)
-	}
-	// The journal is closed after a failure too: once synced, dpkg's own state is reliable.
-	if err := errors.Join(err, a.closeJournal()); err != nil {
-		return err
-	}
-	return conffile.Apply(a.host, &conffile.File{Path: settledPath, Content: []byte("the first package transaction ended when this file was written\n")})
+	return errors.Join(a.install(ctx, c, unsynced), a.endUnsynced())
 }
 
 // install runs the transaction with apt-get. If packages must be removed, it names the wanted ones so that apt-get keeps them.
-func (a *apt) install(ctx context.Context, c *change) error {
+func (a *apt) install(ctx context.Context, c *change, options []string) error {
 	if len(c.remove) == 0 {
-		if err := a.get(ctx, c, "--no-remove"); !errs.Is(err, errs.Conflict) {
+		if err := a.get(ctx, c, slices.Concat(options, []string{"--no-remove"})...); !errs.Is(err, errs.Conflict) {
 			return err
 		}
 	}
 	all := *c
 	all.install = slices.Concat(c.install, c.keep)
-	return a.get(ctx, &all)
+	return a.get(ctx, &all, options...)
 }
 
 // get runs apt-get with further options.
@@ -168,9 +141,6 @@ func (a *apt) installArgs(c *change, options ...string) []string {
 	args := packager.Options(ownLock...)
 	args = append(args, "--no-install-recommends", "--allow-downgrades", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold")
 	args = append(args, options...)
-	if !conffile.Exists(a.host, settledPath) {
-		args = append(args, "-o", "Dpkg::Options::=--force-unsafe-io")
-	}
 	if len(c.blocked) > 0 {
 		// Packages that are not named keep their holds.
 		args = append(args, "--allow-change-held-packages")

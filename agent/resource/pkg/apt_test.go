@@ -1,10 +1,7 @@
 package pkg
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -19,137 +16,39 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const inRelease = "-----BEGIN PGP SIGNED MESSAGE-----\nOrigin: Debian\nSHA256:\n-----BEGIN PGP SIGNATURE-----\n"
-
-// listed adds packages to the archive's list, and those that are cached to apt's cache.
-func (m *machine) listed(cached bool, stanzas ...string) {
-	m.Helper()
-	const list = listsDir + "/deb.debian.org_debian_dists_bookworm_main_binary-"
-	m.write(listsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", inRelease)
-	var b strings.Builder
-	for _, s := range stanzas {
-		name, rest, _ := strings.Cut(s, "\n")
-		deb := []byte("deb of " + name)
-		sum := sha256.Sum256(deb)
-		if rest != "" {
-			rest += "\n"
-		}
-		fmt.Fprintf(&b, "Package: %s\nVersion: 1\nArchitecture: all\n%sFilename: pool/%s.deb\nSize: %d\nSHA256: %s\n\n", name, rest, name, len(deb), hex.EncodeToString(sum[:]))
-		if cached {
-			m.write(archivesDir+"/"+name+"_1_all.deb", string(deb))
-		}
-	}
-	m.write(list+debianArch()+"_Packages", b.String())
-}
-
-func TestResolve(t *testing.T) {
-	installedPackages := "Package: libc\nStatus: install ok installed\nVersion: 2.36\nProvides: libc-abi (= 5)\n\nPackage: old\nStatus: install ok installed\nVersion: 1\nBreaks: breaks-me (<< 2)\n"
-	for _, c := range []struct {
-		name    string
-		listed  []string
-		targets []target
-		want    string
-		prepare func(*machine)
-	}{
-		{"alone", []string{"a\nDepends: libc (>= 2.30), libc-abi (= 5)"}, []target{{name: "a"}}, "a", nil},
-		{"with dependencies", []string{"a\nDepends: b | c, d", "b\nDepends: d:any", "d\n", "c\n"}, []target{{name: "a"}}, "a b d", nil},
-		{"what is there is not taken again", []string{"a\nDepends: nothing | libc"}, []target{{name: "a"}}, "a", nil},
-		{"needs a newer one", []string{"a\nDepends: libc (>= 3)", "libc\n"}, []target{{name: "a"}}, "", nil},
-		{"candidate too old", []string{"a\nDepends: b (>> 1)", "b\n"}, []target{{name: "a"}}, "", nil},
-		{"folded field", []string{"a\nDepends: libc,\n b", "b\n"}, []target{{name: "a"}}, "a b", nil},
-		{"dependency unknown", []string{"a\nDepends: b"}, []target{{name: "a"}}, "", nil},
-		{"conflict with what is there", []string{"a\nConflicts: old"}, []target{{name: "a"}}, "", nil},
-		{"what is there breaks it", []string{"breaks-me\n"}, []target{{name: "breaks-me"}}, "", nil},
-		{"conflict within", []string{"a\nDepends: b", "b\nBreaks: a (<= 1)"}, []target{{name: "a"}}, "", nil},
-		{"provides and conflicts with the same", []string{"a\nProvides: mta\nConflicts: mta"}, []target{{name: "a"}}, "a", nil},
-		{"pre-dependency within", []string{"a\nPre-Depends: b", "b\n"}, []target{{name: "a"}}, "", nil},
-		{"pre-dependency there", []string{"a\nPre-Depends: libc"}, []target{{name: "a"}}, "a", nil},
-		{"other version wanted", []string{"a\n"}, []target{{name: "a", version: "2"}}, "", nil},
-		{"circle", []string{"a\nDepends: b", "b\nDepends: a"}, []target{{name: "a"}}, "a b", nil},
-		{"preferences", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) { m.write("/etc/apt/preferences.d/x", "Package: *\n") }},
-		{"several architectures", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) { m.write("/var/lib/dpkg/arch", "amd64\ni386\n") }},
-		{"configured release", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) { m.write("/etc/apt/apt.conf.d/x", "APT::Default-Release \"sid\";\n") }},
-		{"unsigned", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) {
-			m.write(listsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "Origin: Debian\n")
-		}},
-		{"only by request", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) {
-			m.write(listsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "x\nNotAutomatic: yes\n"+inRelease)
-		}},
-		{"dpkg is in the midst of something", []string{"a\n"}, []target{{name: "a"}}, "", func(m *machine) {
-			m.write(statusPath, "Package: x\nStatus: install ok unpacked\nVersion: 1\n")
-		}},
-	} {
+// TestOnlyTheFirstBootIsUnsynced shows that dpkg skips syncs only where cloud-init has left its mark, and only under a note.
+func TestOnlyTheFirstBootIsUnsynced(t *testing.T) {
+	for first, option := range map[bool]string{true: "--force-unsafe-io", false: "--refuse-unsafe-io"} {
 		m := newMachine(t)
-		m.write(statusPath, installedPackages)
-		m.listed(true, c.listed...)
-		if c.prepare != nil {
-			c.prepare(m)
+		if first {
+			m.write(cloudinit.FirstBootPath, "")
 		}
-		a := m.resource().manager.(*apt)
-		adds, err := a.resolve(t.Context(), c.targets)
-		var names []string
-		for _, s := range adds {
-			names = append(names, s.name())
-		}
-		if got := strings.Join(names, " "); err != nil || got != c.want {
-			t.Errorf("%s: got %q, want %q, %v", c.name, got, c.want, err)
+		m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
+			if noted := conffile.Exists(&m.host, unsyncedPath); noted != first || !strings.Contains(call.Line, option) {
+				t.Errorf("first boot %v: noted %v, ran %s", first, noted, call.Line)
+			}
+			return host.Result{}, nil
+		})
+		if err := m.resource("vim").Apply(t.Context()); err != nil || conffile.Exists(&m.host, unsyncedPath) {
+			t.Errorf("first boot %v: the note stayed, or %v", first, err)
 		}
 	}
 }
 
-// TestOneGo shows that what can be added plainly is fetched once and given to dpkg alone, under a journal, with marks for apt.
-func TestOneGo(t *testing.T) {
-	for _, cached := range []bool{true, false} {
-		m := newMachine(t)
-		stanzas := []string{"vim\nDepends: vim-runtime", "vim-runtime\n"}
-		m.listed(cached, stanzas...)
-		r := m.resource("vim")
-		m.commands.On("dpkg", func(call hosttest.Call) (host.Result, error) {
-			a := r.manager.(*apt)
-			j, err := a.readJournal()
-			if err != nil || !slices.Contains(j.Packages, "vim-runtime") {
-				t.Errorf("dpkg ran without a journal: %v", err)
-			}
-			if may := a.mayLeaveUnsynced(); call.Unsynced != may || may && string(j.Before[0].Content) != statusFile {
-				t.Errorf("unsynced %v, may be %v, and the journal keeps %d files", call.Unsynced, may, len(j.Before))
-			}
-			m.write(statusPath, m.read(statusPath)+"\nPackage: vim\nStatus: install ok installed\nVersion: 1\n\nPackage: vim-runtime\nStatus: install ok installed\nVersion: 1\n")
-			return host.Result{}, nil
-		})
-		m.commands.On("apt-get", func(hosttest.Call) (host.Result, error) {
-			m.listed(true, stanzas...)
-			return host.Result{}, nil
-		})
-		if err := r.Apply(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%q, %v", d.Text, err)
-		}
-		lines := m.commands.Lines()
-		last := lines[len(lines)-1]
-		if want := "dpkg --force-confdef --force-confold --force-unsafe-io --install /var/cache/apt/archives/vim_1_all.deb /var/cache/apt/archives/vim-runtime_1_all.deb"; last != want {
-			t.Errorf("ran %q", last)
-		}
-		if len(lines) != map[bool]int{true: 1, false: 2}[cached] {
-			t.Errorf("ran %q", lines)
-		}
-		if got := m.read(statesPath); !strings.HasPrefix(got, "Package: vim-runtime\n") || strings.Contains(got, "Package: vim\n") {
-			t.Errorf("marks %q", got)
-		}
-		if _, err := os.Stat(m.path(manDBFlag)); err != nil {
-			t.Error("man-db's index stays off")
-		}
-		if _, err := os.Stat(m.path(settledPath)); err != nil || r.manager.(*apt).mayLeaveUnsynced() {
-			t.Error("the next transaction would not be synced either")
-		}
-	}
+// answers has the commands whose output goes through a file print a text.
+func (m *machine) answers(text string) {
+	m.commands.On("sh", func(hosttest.Call) (host.Result, error) {
+		m.write(answerPath, text)
+		return host.Result{}, nil
+	})
 }
 
 // TestHungAptGet runs a real program that never ends: it and its children are killed, the lock and the policy are given back.
@@ -257,8 +156,7 @@ func TestHoldAndRepository(t *testing.T) {
 		}
 		return host.Result{}, nil
 	})
-	m.write(listsDir+"/own.example_deb_dists_x_main_binary-"+debianArch()+"_Packages",
-		"Package: nano\nVersion: 7.2-1\nArchitecture: all\n\nPackage: nano\nVersion: 7.10-1\nArchitecture: all\n")
+	m.answers("nano | 7.10-1 | https://own.example/deb x/main amd64 Packages\nnano | 7.2-1 | https://own.example/deb x/main amd64 Packages\n")
 	s := &desired.State{Pool: &agentv1.PoolComponent{
 		Repositories: []*agentv1.Repository{{Name: "own", Uris: []string{"https://user:pw@own.example/deb/"}, Suites: []string{"x"}, Components: []string{"main"}}},
 		Packages:     []*agentv1.Package{{Name: "nano", Hold: true, Repository: "own"}, {Name: "chrony"}},
@@ -270,7 +168,7 @@ func TestHoldAndRepository(t *testing.T) {
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if lines := m.commands.Lines(); !slices.Equal(lines, []string{"dpkg --set-selections"}) {
+	if lines := m.commands.Lines(); !slices.Equal(lines[1:], []string{"dpkg --set-selections"}) {
 		t.Errorf("an installed version of the repository: ran %q", lines)
 	}
 	// A new agent remembers, and releases only what is ours.
@@ -301,38 +199,4 @@ func TestHoldAndRepository(t *testing.T) {
 	if diff := cmp.Diff([]string{"install nano=7.10-1"}, m.verbs()); diff != "" {
 		t.Error(diff)
 	}
-}
-
-func TestCompareVersions(t *testing.T) {
-	ordered := []string{"0~~", "0~", "0", "1.0~rc1-1", "1.0-1", "1.0-1+b1", "1.0-1+deb12u1", "1.0-2", "1.0a-1", "1.9-1", "1.10-1", "1.10-1.1", "1:0.5", "2:0"}
-	for i, a := range ordered {
-		for j, b := range ordered {
-			if got, want := compareVersions(a, b), i-j; got*want < 0 || (got == 0) != (want == 0) {
-				t.Errorf("%s and %s: %d", a, b, got)
-			}
-		}
-	}
-	if compareVersions("1.01", "1.1") != 0 || compareVersions("0:1-0", "1") != 0 {
-		t.Error("equal versions differ")
-	}
-}
-
-func FuzzStanzas(f *testing.F) {
-	f.Add([]byte("Package: a\nVersion: 1\nDepends: b (>= 1) | c, d:any\nConffiles:\n /etc/x 0123\n\n"))
-	f.Fuzz(func(t *testing.T, content []byte) {
-		set := packageSet{}
-		err := scanStanzas(bytes.NewReader(content), func(name string, s stanza) {
-			if set.add(s); !set.has(name) {
-				t.Errorf("%q was not added", name)
-			}
-			set.unmet(s, "Depends")
-			set.conflicts(s)
-			if v := s.version(); compareVersions(v, v) != 0 {
-				t.Errorf("%q differs from itself", v)
-			}
-		})
-		if err != nil {
-			t.Error(err)
-		}
-	})
 }

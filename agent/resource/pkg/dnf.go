@@ -174,7 +174,7 @@ func (d *dnf) offers(ctx context.Context, repository *agentv1.Repository, names 
 		}
 	}
 	for _, versions := range found {
-		slices.SortFunc(versions, func(x, y string) int { return compareVersions(y, x) })
+		slices.SortFunc(versions, func(x, y string) int { return compareRPM(y, x) })
 	}
 	return found, nil
 }

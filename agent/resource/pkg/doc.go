@@ -18,20 +18,9 @@
 //   - Replacing or removing a package can interrupt services, so it waits for the machine's turn. A pure addition does not.
 //   - Every command has a timeout, which kills its process group.
 //
-// # Fast path
-//
-// If the missing packages can be added without any decision (resolve.go), the agent reads the lists that apt has verified, checks
-// the SHA-256 of each .deb and passes all to one dpkg run, which checks the dependencies again. The hooks in apt.conf do not run
-// then. Everything else is left to apt-get. In both cases man-db's index is rebuilt later, at idle priority.
-// docs/BENCHMARKS.md compares this with a tuned apt-get.
-//
 // # Power cuts
 //
-// A machine is not in service during its first transaction, so dpkg does not sync unpacked files, and on the fast path nothing
-// is synced ([host.Command], Unsynced). The file systems are synced once before success is reported. Later transactions sync as usual.
-//
-// A journal marks a transaction in progress (journal.go); a journal from an earlier boot means that power was cut. An unsynced
-// transaction is then rolled back to the journal's copy of dpkg's database and repeated (rollback.go). After any cut, packages
-// whose files do not match dpkg's checksums are reinstalled (damage.go). Existing files are safe throughout, because syncs are
-// skipped only on file systems that write a file's data before renaming it over another.
+// apt-get resolves, installs and runs its hooks, and dpkg syncs each file. Only while [cloudinit.FirstBootPath] shows that the machine
+// has never served does dpkg leave unpacked files unsynced; it still syncs its database. The file systems are then synced once
+// before success is reported, and after a power cut the transaction's packages are installed again (repair.go).
 package pkg

@@ -87,11 +87,8 @@ func (c *change) additions() *change {
 	return a
 }
 
-// sideEffects simulates the transaction with apt-get, unless it is a simple addition.
+// sideEffects simulates the transaction with apt-get.
 func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
-	if adds, err := a.resolve(ctx, c.install); err != nil || len(adds) > 0 {
-		return nil, err
-	}
 	r, err := a.host.Commands.Run(ctx, host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update})
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "cannot ask apt-get what it would change: %w", err)

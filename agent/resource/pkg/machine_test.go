@@ -9,12 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/desired"
@@ -70,20 +67,6 @@ func fresh(t *testing.T) *host.Host {
 	dir := t.TempDir()
 	mount(t, "tmpfs", dir, "tmpfs", "size=1G")
 	return copyTo(t, dir, base(t))
-}
-
-// freshOnDisk is fresh with changes on a disk of their own, where a sync takes what it takes, and does not wait for what others
-// on the build machine write.
-func freshOnDisk(t *testing.T) *host.Host {
-	t.Helper()
-	file, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
-	run(t, "truncate", "-s", "1G", file)
-	run(t, "mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", file)
-	run(t, "mount", "-o", "loop", file, dir)
-	unmountLater(t, dir)
-	h := copyTo(t, dir, base(t))
-	run(t, "sync", "-f", dir)
-	return h
 }
 
 // again is a copy of a machine that fresh returned, as it is now. That one must not change any more.
@@ -144,9 +127,8 @@ func tenPackages() *desired.State {
 	return s
 }
 
-func apply(t *testing.T, h *host.Host, s *desired.State) time.Duration {
+func apply(t *testing.T, h *host.Host, s *desired.State) {
 	t.Helper()
-	began := time.Now()
 	r := New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
 		t.Fatalf("before: %q, %v", d.Text, err)
@@ -156,88 +138,6 @@ func apply(t *testing.T, h *host.Host, s *desired.State) time.Duration {
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 		t.Fatalf("after: %q, %v", d.Text, err)
-	}
-	return time.Since(began)
-}
-
-// TestFirstConverge measures the first converge of ten packages in apt's cache beside a bare apt-get install, in turn, and
-// shows that both leave the same packages, marks and files. In short it shows, and measures once.
-func TestFirstConverge(t *testing.T) {
-	rounds := 5
-	if testing.Short() {
-		rounds = 1
-	}
-	var ours, theirs, ratios, tuned []float64
-	for range rounds {
-		bare := freshOnDisk(t)
-		began := time.Now()
-		run(t, "chroot", append([]string{bare.Root, "apt-get", "-y", "install"}, ten...)...)
-		a := time.Since(began).Seconds()
-		own := freshOnDisk(t)
-		b := apply(t, own, tenPackages()).Seconds()
-		ours, theirs, ratios = append(ours, b), append(theirs, a), append(ratios, b/a)
-		if !testing.Short() {
-			tuned = append(tuned, tunedApt(t).Seconds()/a)
-		}
-		for _, command := range [][]string{{"dpkg-query", "-W", "-f", "${Package} ${Version} ${Status}\n"}, {"apt-mark", "showauto"}, {"dpkg", "-V"}, {"apt-get", "check"}} {
-			want := run(t, "chroot", append([]string{bare.Root}, command...)...)
-			got := run(t, "chroot", append([]string{own.Root}, command...)...)
-			if diff := cmp.Diff(strings.Split(want, "\n"), strings.Split(got, "\n")); diff != "" {
-				t.Errorf("%v (-apt-get +ours):\n%s", command, diff)
-			}
-		}
-	}
-	for _, list := range [][]float64{ours, theirs, ratios, tuned} {
-		slices.Sort(list)
-	}
-	verdict, middle := "ok", rounds/2
-	if ratios[middle] > 0.45 {
-		verdict = "short"
-	}
-	fmt.Printf("RESULT first_converge_apt %.2f s goal none ok\nRESULT first_converge_ours %.2f s goal none ok\n", theirs[middle], ours[middle])
-	fmt.Printf("RESULT first_converge_ratio %.3f x goal 0.45 %s\n", ratios[middle], verdict)
-	if len(tuned) > 0 {
-		fmt.Printf("RESULT first_converge_tuned_apt_ratio %.3f x goal none ok\n", tuned[middle])
-	}
-}
-
-// tunedApt times apt-get with every saving that needs no resolver or rollback of ours: no syncs of unpacked files, no
-// hooks, no terminal and no man-db index.
-func tunedApt(t *testing.T) time.Duration {
-	h := freshOnDisk(t)
-	put(t, h, "/etc/apt/apt.conf.d/99tuned", []byte("#clear DPkg::Pre-Install-Pkgs;\nDPkg::Use-Pty 0;\nDPkg::Options { \"--force-unsafe-io\"; };\n"))
-	run(t, "rm", h.Root+manDBFlag)
-	began := time.Now()
-	run(t, "chroot", append([]string{h.Root, "apt-get", "-qq", "--no-install-recommends", "install"}, ten...)...)
-	run(t, "sync", "-f", h.Root)
-	return time.Since(began)
-}
-
-// TestPowerCut shows that what a power cut took from unpacked files is brought back: files emptied, filled with zeros, a
-// configuration file lost, and packages that dpkg had only unpacked.
-func TestPowerCut(t *testing.T) {
-	h := fresh(t)
-	s := tenPackages()
-	apply(t, h, s)
-	run(t, "chroot", h.Root, "dpkg", "--unpack", "/var/cache/apt/archives/"+firstDeb(t, h, "tree"))
-	size := len(read(t, h, "/usr/bin/jq"))
-	for name, content := range map[string]string{
-		"/usr/bin/tree": "", "/usr/bin/jq": strings.Repeat("\x00", size), "/etc/init.d/rsync": "",
-		journalPath: `{"boot":"another","began":"` + time.Now().Add(-time.Minute).Format(time.RFC3339) + `","packages":["jq"]}`,
-	} {
-		if err := os.WriteFile(h.Root+name, []byte(content), 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	apply(t, h, s)
-	if out := run(t, "chroot", h.Root, "dpkg", "-V"); out != "" {
-		t.Errorf("files still differ: %s", out)
-	}
-	if len(read(t, h, "/etc/init.d/rsync")) == 0 {
-		t.Error("the configuration file stayed empty")
-	}
-	if out := run(t, "chroot", h.Root, "dpkg", "--audit"); out != "" {
-		t.Error(out)
 	}
 }
 

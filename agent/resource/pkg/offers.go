@@ -4,76 +4,45 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// offers reads the repository's lists directly, because apt-cache policy does not distinguish archives with the same version.
-func (a *apt) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
+const (
+	offersSource = conffile.StateDir + "/offers.sources"
+	answerPath   = conffile.StateDir + "/packages-answer"
+	maxAnswer    = 16 << 20
+)
+
+// offers asks apt-cache, with the repository as its only source. It prints lines of "NAME | VERSION | ARCHIVE", newest first.
+func (a *apt) offers(ctx context.Context, r *agentv1.Repository, names []string) (found map[string][]string, err error) {
 	if err := a.updateIfStale(ctx); err != nil {
 		return nil, err
 	}
-	found, read := make(map[string][]string), 0
-	for _, list := range listNames(repository) {
-		err := a.scanList(list, names, func(name string, s stanza) { found[name] = append(found[name], s.version()) })
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // not every URI and architecture has a list
+	source := fmt.Sprintf("Types: deb\nURIs: %s\nSuites: %s\nComponents: %s\n",
+		strings.Join(r.Uris, " "), strings.Join(r.Suites, " "), strings.Join(r.Components, " "))
+	if err := conffile.Apply(a.host, &conffile.File{Path: offersSource, Content: []byte(source), Mode: 0o600}); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, conffile.Remove(a.host, offersSource)) }()
+	answer, err := a.ask(ctx, "list the packages of repository "+r.Name, append([]string{"apt-cache",
+		"-o", "Dir::Etc::sourcelist=" + offersSource, "-o", "Dir::Etc::sourceparts=-",
+		"-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=", "madison"}, names...)...)
+	found = make(map[string][]string)
+	for line := range strings.Lines(answer) {
+		if f := strings.Fields(line); len(f) > 2 {
+			found[f[0]] = append(found[f[0]], f[2])
 		}
-		if err != nil {
-			return nil, fmt.Errorf("cannot list the packages of repository %s: %w", repository.Name, err)
-		}
-		read++
 	}
-	if read == 0 {
-		return nil, errs.New(errs.NotFound, "cannot list the packages of repository %s: apt keeps no list of it in %s", repository.Name, listsDir).
-			WithHint("for details, run: apt-get update; lists that apt keeps compressed (Acquire::GzipIndexes) are not read")
-	}
-	for _, versions := range found {
-		slices.SortFunc(versions, func(x, y string) int { return compareVersions(y, x) })
-	}
-	return found, nil
+	return found, err
 }
 
-// listNames returns apt's file names for a repository's lists: the URI without its scheme, with underscores for slashes.
-func listNames(r *agentv1.Repository) []string {
-	var names []string
-	for _, uri := range r.Uris {
-		_, rest, _ := strings.Cut(uri, "://")
-		if at := strings.LastIndexByte(rest, '@'); at >= 0 && at < strings.IndexByte(rest+"/", '/') {
-			rest = rest[at+1:]
-		}
-		base := strings.TrimRight(rest, "/") + "/"
-		for _, suite := range r.Suites {
-			if strings.HasSuffix(suite, "/") {
-				names = append(names, listName(base+suite+"Packages"))
-				continue
-			}
-			for _, component := range r.Components {
-				for _, arch := range []string{debianArch(), "all"} {
-					names = append(names, listName(base+"dists/"+suite+"/"+component+"/binary-"+arch+"/Packages"))
-				}
-			}
-		}
-	}
-	return names
-}
-
-// listName escapes as URItoFileName of apt does.
-func listName(uri string) string {
-	var b strings.Builder
-	for i := range len(uri) {
-		switch c := uri[i]; {
-		case c == '/':
-			b.WriteByte('_')
-		case strings.IndexByte("\\|{}[]<>\"^~_=!@#$%&*", c) >= 0 || c <= ' ' || c >= 0x7f:
-			fmt.Fprintf(&b, "%%%02x", c)
-		default:
-			b.WriteByte(c)
-		}
-	}
-	return b.String()
+// ask returns a command's output. That may be too long for a host.Result, so it goes through a file.
+func (a *apt) ask(ctx context.Context, verb string, command ...string) (string, error) {
+	err := a.run(ctx, verb, host.Command{Path: "sh", Args: append([]string{"-c", `exec "$@" >"$0"`, answerPath}, command...), Timeout: a.limits.update})
+	answer, unread := conffile.ReadOptional(a.host, answerPath, maxAnswer)
+	return string(answer), errors.Join(err, unread, conffile.Remove(a.host, answerPath))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -63,8 +64,8 @@ func TestDiff(t *testing.T) {
 	} {
 		p := newPackages(&desired.State{Pool: &agentv1.PoolComponent{}}, &host.Host{}, defaultLimits)
 		p.want = []*agentv1.Package{c.want}
-		in := newInstalled()
-		if err := scanStanzas(strings.NewReader(c.status), in.add); err != nil {
+		in, err := parseStatus(strings.NewReader(c.status))
+		if err != nil {
 			t.Fatal(err)
 		}
 		if c.interrupted {
@@ -90,8 +91,8 @@ func TestDiff(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(statusFile))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		in := newInstalled()
-		if err := scanStanzas(bytes.NewReader(content), in.add); err != nil {
+		in, err := parseStatus(bytes.NewReader(content))
+		if err != nil {
 			t.Fatal(err)
 		}
 		for name := range in.versions {
@@ -128,17 +129,14 @@ func newMachine(t *testing.T) *machine {
 	h, c, _ := hosttest.New(t)
 	m := &machine{t, h, c}
 	m.write(statusPath, statusFile)
-	m.write(manDBFlag, "")
-	m.write(listsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "")
+	m.answers("")
+	m.write(packager.ListsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "")
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
 		mine, err := policyIsOurs(&m.host)
 		if !mine || err != nil {
 			t.Errorf("%s runs without the policy: %v", call.Line, err)
 		}
 		if _, targets, ok := strings.Cut(call.Line, " install "); ok {
-			if _, err := os.Stat(m.path(manDBFlag)); err == nil {
-				t.Error("man-db's index is rebuilt in the transaction")
-			}
 			for name := range strings.FieldsSeq(targets) {
 				m.write(statusPath, m.read(statusPath)+"\nPackage: "+name+"\nStatus: install ok installed\nVersion: 1\n")
 			}
@@ -219,7 +217,7 @@ func TestUpdateOnlyWhenNeeded(t *testing.T) {
 		want    []string
 	}{
 		{"fresh lists", func(*machine) {}, []string{"install vim"}},
-		{"no lists", func(m *machine) { os.RemoveAll(m.path(listsDir)) }, []string{"update", "install vim"}},
+		{"no lists", func(m *machine) { os.RemoveAll(m.path(packager.ListsDir)) }, []string{"update", "install vim"}},
 		{"newer sources", func(m *machine) {
 			m.write("/etc/apt/sources.list.d/a.sources", "")
 			os.Chtimes(m.path("/etc/apt/sources.list.d/a.sources"), future, future)

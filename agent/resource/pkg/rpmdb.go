@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 
+	rpmversion "github.com/knqyf263/go-rpm-version"
+
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -126,7 +128,7 @@ func parseRPM(content []byte) *installed {
 	for line := range strings.Lines(string(content)) {
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
 		if len(f) == 3 && f[0] != "" && f[0] != "gpg-pubkey" {
-			if old, twice := in.versions[f[0]]; !twice || compareVersions(strings.TrimPrefix(f[1], "0:"), old) > 0 {
+			if old, twice := in.versions[f[0]]; !twice || compareRPM(strings.TrimPrefix(f[1], "0:"), old) > 0 {
 				in.versions[f[0]] = strings.TrimPrefix(f[1], "0:")
 			}
 			for name := range strings.FieldsSeq(f[2]) {
@@ -139,3 +141,6 @@ func parseRPM(content []byte) *installed {
 	}
 	return in
 }
+
+// compareRPM orders versions of the form [epoch:]version-release.
+func compareRPM(a, b string) int { return rpmversion.NewVersion(a).Compare(rpmversion.NewVersion(b)) }

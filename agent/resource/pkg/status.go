@@ -1,10 +1,14 @@
 package pkg
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -14,8 +18,8 @@ import (
 const (
 	statusPath  = "/var/lib/dpkg/status"
 	updatesPath = "/var/lib/dpkg/updates"
-	// maxStatus bounds dpkg's status file: a full desktop has 5 MiB.
-	maxStatus = 64 << 20
+	// maxLine bounds a line of the status file. The longest in Debian, with thousands of Provides, are far shorter.
+	maxLine = 16 << 20
 )
 
 // status caches dpkg's status file until it changes.
@@ -34,8 +38,13 @@ func (s *status) read() (*installed, error) {
 	if regular && s.last != nil && unchanged(&s.stat, &st) {
 		return s.last, nil
 	}
-	in := newInstalled()
-	if err := scanFile(s.host, statusPath, in.add); err != nil {
+	file, err := conffile.Open(s.host, statusPath)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the packages' state: %w", err)
+	}
+	defer file.Close()
+	in, err := parseStatus(file)
+	if err != nil {
 		return nil, fmt.Errorf("cannot read the packages' state: %w", err)
 	}
 	s.last, s.stat = in, st
@@ -56,19 +65,43 @@ func (s *status) interrupted() (bool, error) {
 	return len(names) > 0, err
 }
 
-func newInstalled() *installed {
-	return &installed{versions: make(map[string]string, 256), provided: make(map[string]bool), held: make(map[string]bool)}
+// entry holds the fields of a package in the status file that the agent needs (dpkg(1), deb-control(5)).
+type entry struct{ name, status, version, provides string }
+
+// parseStatus reads dpkg's status file, which costs a check far less than starting dpkg-query.
+func parseStatus(r io.Reader) (*installed, error) {
+	in := &installed{versions: make(map[string]string, 256), provided: make(map[string]bool), held: make(map[string]bool)}
+	var e entry
+	fields := map[string]*string{"Package": &e.name, "Status": &e.status, "Version": &e.version, "Provides": &e.provides}
+	lines := bufio.NewScanner(r)
+	lines.Buffer(make([]byte, 16<<10), maxLine)
+	for lines.Scan() {
+		if len(lines.Bytes()) == 0 {
+			in.add(e)
+			e = entry{}
+		}
+		key, value, _ := bytes.Cut(lines.Bytes(), []byte(":"))
+		if field := fields[string(key)]; field != nil {
+			*field = string(bytes.TrimSpace(value))
+		}
+	}
+	in.add(e)
+	return in, lines.Err()
 }
 
-// add records one stanza of the status file.
-func (in *installed) add(name string, s stanza) {
-	selection, state := s.status()
+// add records one package. Its status has three words, such as "hold ok installed".
+func (in *installed) add(e entry) {
+	name, words := e.name, strings.Fields(e.status)
+	if name == "" || len(words) != 3 {
+		return
+	}
+	selection, state := words[0], words[2]
 	if selection == "hold" {
 		in.held[name] = true
 	}
 	switch state {
 	case "installed":
-	case "", "not-installed", "config-files":
+	case "not-installed", "config-files":
 		return
 	case "triggers-pending", "triggers-awaited":
 		in.broken = append(in.broken, name+" is in "+state)
@@ -77,9 +110,11 @@ func (in *installed) add(name string, s stanza) {
 		return
 	}
 	if _, otherArch := in.versions[name]; !otherArch {
-		in.versions[name] = s.version()
+		in.versions[name] = e.version
 	}
-	for _, group := range s.relations("Provides") {
-		in.provided[group[0].name] = true
+	for relation := range strings.SplitSeq(e.provides, ",") {
+		if virtual, _, _ := strings.Cut(strings.TrimSpace(relation), " "); virtual != "" {
+			in.provided[virtual] = true
+		}
 	}
 }

@@ -17,17 +17,19 @@ type Archive struct {
 	testing.TB
 	// Dir is the archive, Key the armoured public key that it is signed with.
 	Dir, Key string
-	home     string
-	indices  map[string]*bytes.Buffer
+	// Suite is the name under which it is published.
+	Suite   string
+	home    string
+	indices map[string]*bytes.Buffer
 }
 
-// Suite is the suite of every Archive.
+// Suite is the suite of a new Archive.
 const Suite = "stable"
 
 // NewArchive returns an empty, unpublished archive. It needs gpg.
 func NewArchive(t testing.TB, dir string) *Archive {
 	t.Helper()
-	a := &Archive{TB: t, Dir: dir, home: t.TempDir(), indices: make(map[string]*bytes.Buffer)}
+	a := &Archive{TB: t, Dir: dir, Suite: Suite, home: t.TempDir(), indices: make(map[string]*bytes.Buffer)}
 	a.run("gpg", "--batch", "--pinentry-mode", "loopback", "--passphrase", "", "--quick-gen-key", "test@example.org", "ed25519", "sign", "never")
 	t.Cleanup(func() { a.run("gpgconf", "--kill", "all") })
 	a.Key = a.run("gpg", "--batch", "--armor", "--export")
@@ -84,11 +86,11 @@ func (a *Archive) Publish() {
 		name := component + "/binary-" + arch + "/Packages"
 		components = append(components, component)
 		fmt.Fprintf(&sums, " %x %d %s\n", sha256.Sum256(index.Bytes()), index.Len(), name)
-		a.write(filepath.Join(a.Dir, "dists", Suite, name), index.String())
+		a.write(filepath.Join(a.Dir, "dists", a.Suite, name), index.String())
 	}
-	release := filepath.Join(a.Dir, "dists", Suite, "Release")
+	release := filepath.Join(a.Dir, "dists", a.Suite, "Release")
 	a.write(release, fmt.Sprintf("Origin: Test\nSuite: %s\nCodename: %s\nDate: Mon, 01 Jan 2024 00:00:00 UTC\nArchitectures: %s\nComponents: %s\nSHA256:\n%s",
-		Suite, Suite, arch, strings.Join(components, " "), sums.String()))
+		a.Suite, a.Suite, arch, strings.Join(components, " "), sums.String()))
 	a.run("gpg", "--batch", "--yes", "--clearsign", "--output", filepath.Join(filepath.Dir(release), "InRelease"), release)
 }
 

@@ -21,10 +21,9 @@ type Commands struct {
 // Call is a command that was run.
 type Call struct {
 	// Line is path and arguments joined by spaces.
-	Line     string
-	Env      []string
-	Stdin    string
-	Unsynced bool
+	Line  string
+	Env   []string
+	Stdin string
 }
 
 type rule struct {
@@ -54,7 +53,7 @@ func (c *Commands) Run(ctx context.Context, cmd host.Command) (host.Result, erro
 	if err := ctx.Err(); err != nil {
 		return host.Result{}, err
 	}
-	call := Call{Line: strings.Join(append([]string{cmd.Path}, cmd.Args...), " "), Env: slices.Clone(cmd.Env), Unsynced: cmd.Unsynced}
+	call := Call{Line: strings.Join(append([]string{cmd.Path}, cmd.Args...), " "), Env: slices.Clone(cmd.Env)}
 	if cmd.Stdin != nil {
 		in, err := io.ReadAll(cmd.Stdin)
 		if err != nil {

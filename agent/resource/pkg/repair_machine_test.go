@@ -3,8 +3,8 @@
 package pkg
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
 	"os"
 	"strings"
 	"testing"
@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/cloudinit"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 // watched calls a function before each command.
@@ -25,31 +27,46 @@ func (w watched) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	return w.Commands.Run(ctx, c)
 }
 
-// TestTornDatabase tears dpkg's own database after a first transaction, as a power cut may where nothing was synced. The next
-// start brings the same packages, marks and files back, with the real dpkg and apt-get.
+// TestPowerCut shows that what a power cut took from the files of a first transaction is brought back: files emptied or filled with
+// zeros, a configuration file lost, and a package that dpkg had only unpacked.
+func TestPowerCut(t *testing.T) {
+	h, s := fresh(t), tenPackages()
+	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
+	var note []byte
+	commands := h.Commands
+	h.Commands = watched{commands, func(host.Command) { note, _ = os.ReadFile(h.Root + unsyncedPath) }}
+	apply(t, h, s)
+	h.Commands = commands
+	want := state(t, h)
+
+	run(t, "chroot", h.Root, "dpkg", "--unpack", archivesDir+"/"+firstDeb(t, h, "tree"))
+	run(t, "rm", h.Root+cloudinit.FirstBootPath)
+	put(t, h, "/usr/bin/tree", nil)
+	put(t, h, "/usr/bin/jq", make([]byte, 1000))
+	put(t, h, "/etc/init.d/rsync", nil)
+	put(t, h, "/usr/share/doc/libonig5/copyright", nil) // of a dependency
+	put(t, h, unsyncedPath, bytes.Replace(note, []byte(`"boot":"`), []byte(`"boot":"another`), 1))
+	apply(t, h, s)
+	if diff := cmp.Diff(want, state(t, h)); diff != "" {
+		t.Errorf("-before +after: %s", diff)
+	}
+}
+
+// TestTornDatabase tears dpkg's own database, as a power cut may under an earlier agent, which synced nothing in its first transaction.
+// The next start brings the same packages, marks and files back, with the real dpkg and apt-get.
 func TestTornDatabase(t *testing.T) {
+	const statesPath = "/var/lib/apt/extended_states"
 	first, s := fresh(t), tenPackages()
 	status, marks := read(t, first, statusPath), read(t, first, statesPath)
-	var during []byte
-	commands := first.Commands
-	first.Commands = watched{commands, func(c host.Command) {
-		if c.Path == "dpkg" && !c.Unsynced {
-			t.Errorf("dpkg syncs: %v", c.Args)
+	var added []string
+	for line := range strings.Lines(run(t, "chroot", append([]string{first.Root, "apt-get", "-s", "--no-install-recommends", "install"}, ten...)...)) {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == "Inst" {
+			added = append(added, f[1])
 		}
-		during = read(t, first, journalPath)
-	}}
+	}
+	interrupted := earlierJournal(t, first, ten, added)
 	apply(t, first, s)
-	first.Commands = commands
 	want := state(t, first)
-	j := &journal{}
-	if err := json.Unmarshal(during, j); err != nil {
-		t.Fatal(err)
-	}
-	j.Boot = "another"
-	interrupted, err := json.Marshal(j)
-	if err != nil {
-		t.Fatal(err)
-	}
 
 	for name, tear := range map[string]func(t *testing.T, h *host.Host){
 		"status emptied": func(t *testing.T, h *host.Host) { put(t, h, statusPath, nil) },
@@ -67,8 +84,8 @@ func TestTornDatabase(t *testing.T) {
 		"an update of the status zeroed": func(t *testing.T, h *host.Host) { put(t, h, updatesPath+"/0000", make([]byte, 300)) },
 		"nothing but a file":             func(t *testing.T, h *host.Host) { put(t, h, "/usr/bin/jq", nil) },
 	} {
-		// Each installs ten packages: in short, the two that most goes wrong with.
-		if testing.Short() && name != "status older than the files" && name != "files of packages torn" {
+		// Each installs ten packages: in short, the one that most goes wrong with.
+		if testing.Short() && name != "files of packages torn" {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -76,10 +93,7 @@ func TestTornDatabase(t *testing.T) {
 			tear(t, h)
 			put(t, h, "/etc/init.d/rsync", nil)
 			put(t, h, "/usr/bin/htop", make([]byte, 1000))
-			put(t, h, journalPath, interrupted)
-			if err := os.Remove(h.Root + settledPath); err != nil {
-				t.Fatal(err)
-			}
+			hosttest.Write(t, *h, unsyncedPath, string(interrupted))
 			put(t, h, statesPath, marks)
 			apply(t, h, s)
 			if diff := cmp.Diff(want, state(t, h)); diff != "" {

@@ -1,0 +1,80 @@
+package pkg
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+const (
+	// unsyncedPath holds an unsyncedNote from before an unsynced transaction until its files are on disk.
+	unsyncedPath = conffile.StateDir + "/packages-journal.json"
+	maxNote      = 64 << 20
+	bootIDPath   = "/proc/sys/kernel/random/boot_id"
+)
+
+// unsyncedNote tells which packages a power cut may have damaged.
+type unsyncedNote struct {
+	// Boot is the kernel's ID of the boot in which the transaction began.
+	Boot string `json:"boot"`
+	// Had maps the packages from before the transaction to their versions.
+	Had map[string]string `json:"had"`
+	journal
+}
+
+// bootID returns the kernel's boot ID, or "".
+func bootID(h *host.Host) string {
+	id, err := conffile.Read(h, bootIDPath, 64)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(id))
+}
+
+// beginUnsynced writes the note, after the package lists that a repair would need.
+func (a *apt) beginUnsynced() error {
+	if err := a.sync(); err != nil {
+		return err
+	}
+	in, err := a.status.read()
+	if err != nil {
+		return err
+	}
+	return conffile.SaveJSON(a.host, unsyncedPath, &unsyncedNote{Boot: bootID(a.host), Had: in.versions})
+}
+
+// endUnsynced syncs the transaction's writes and removes the note.
+func (a *apt) endUnsynced() error {
+	if err := a.sync(); err != nil {
+		return err
+	}
+	return conffile.Remove(a.host, unsyncedPath)
+}
+
+// sync writes out every file system that packages and their scripts write to, each once.
+func (a *apt) sync() error {
+	var done []uint64
+	for _, name := range []string{"/var", "/var/lib", "/var/cache", "/var/log", "/usr", "/usr/local", "/etc", "/boot", "/boot/efi", "/opt", "/srv", "/home", "/root", "/"} {
+		dir, err := conffile.OpenDir(a.host, name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var st unix.Stat_t
+		if err = unix.Fstat(int(dir.Fd()), &st); err == nil && !slices.Contains(done, st.Dev) {
+			done, err = append(done, st.Dev), unix.Syncfs(int(dir.Fd()))
+		}
+		if err := errors.Join(err, dir.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
