@@ -27,35 +27,20 @@ type admission struct {
 
 // raftMembers is the part of consensus that admission uses.
 type raftMembers interface {
-	LeaderLoop(ctx context.Context, f func(context.Context) error) error
 	// AddMember does nothing if the member already has this address.
 	AddMember(ctx context.Context, name, raftAddr string) error
 	RemoveMember(ctx context.Context, name string) error
 }
 
-// run admits members whenever this member leads, until ctx ends.
+// run admits members during one term as leader.
 func (a *admission) run(ctx context.Context) error {
-	return a.raft.LeaderLoop(ctx, func(ctx context.Context) error {
-		a.failed = map[string]string{}
-		for {
-			changed := a.store.Watch(state.TableMembers, state.TableCluster)
-			var again <-chan time.Time
-			if !a.admitAll(ctx, a.store.Read()) {
-				again = time.After(admitRetry)
-			}
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-changed:
-			case <-again:
-			}
-		}
-	})
+	a.failed = map[string]string{}
+	return follow(ctx, a.store, a.admitAll, state.TableMembers, state.TableCluster)
 }
 
-// admitAll reports whether every member of the snapshot is in Raft. One without the data key has not finished its join.
-func (a *admission) admitAll(ctx context.Context, s *state.Snapshot) (complete bool) {
-	complete = true
+// admitAll adds every member to Raft, and returns when to try again. One without the data key has not finished its join.
+func (a *admission) admitAll(ctx context.Context) (again time.Duration) {
+	s := a.store.Read()
 	for m := range s.Members() {
 		name := m.GetMetadata().GetName()
 		if s.SealedKey().GetWrapped()[name] == nil {
@@ -70,11 +55,11 @@ func (a *admission) admitAll(ctx context.Context, s *state.Snapshot) (complete b
 			delete(a.failed, name)
 			continue
 		}
-		complete = false
+		again = admitRetry
 		if text := err.Error(); a.failed[name] != text && ctx.Err() == nil {
 			a.failed[name] = text
 			a.log.Warn("cannot add member to raft; trying again", "member", name, "error", err)
 		}
 	}
-	return complete
+	return again
 }

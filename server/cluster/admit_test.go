@@ -24,10 +24,6 @@ type raftConfig struct {
 	adding func()
 }
 
-func (r *raftConfig) LeaderLoop(ctx context.Context, f func(context.Context) error) error {
-	return f(ctx)
-}
-
 func (r *raftConfig) AddMember(_ context.Context, name, address string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

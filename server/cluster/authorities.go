@@ -29,30 +29,22 @@ type authorities struct {
 	log     *slog.Logger
 }
 
-// watch returns a channel that is closed when the authorities or the cluster change.
-func (a *authorities) watch() <-chan struct{} {
-	return a.store.Watch(state.TableAuthorities, state.TableCluster)
+func (a *authorities) keepSSH(ctx context.Context) error {
+	changed := func() <-chan struct{} { return a.store.Watch(state.TableAuthorities, state.TableCluster) }
+	return a.ca.KeepSSH(ctx, changed, a.commit)
 }
-
-func (a *authorities) keepSSH(ctx context.Context) error { return a.ca.KeepSSH(ctx, a.watch, a.commit) }
 
 // keep retires old authorities and replaces those that expire soon, while this member leads.
 func (a *authorities) keep(ctx context.Context) error {
 	logged := ""
-	for {
-		changed := a.watch()
+	return follow(ctx, a.store, func(ctx context.Context) time.Duration {
 		wait, err := a.change(ctx)
 		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != logged {
 			logged = err.Error()
 			a.log.Warn("cannot rotate the cluster's authorities", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-changed:
-		case <-time.After(wait):
-		}
-	}
+		return wait
+	}, state.TableAuthorities, state.TableCluster)
 }
 
 // change commits the authority changes that are due and returns the time until the next check. No authority is retired while

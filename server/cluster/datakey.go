@@ -56,7 +56,7 @@ type keyRaft interface {
 	// Servers are the names of the Raft configuration.
 	Servers() []string
 	Leader() string
-	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
+	proposer
 }
 
 // keyHolder wraps and rotates the data key.
@@ -128,20 +128,7 @@ func (f keyFaults) turn(self, leader string) int {
 
 // run acts until ctx ends.
 func (k *dataKey) run(ctx context.Context) error {
-	for {
-		changed := k.store.Watch(state.TableMembers, state.TableCluster)
-		wait := k.step(ctx)
-		var timer <-chan time.Time
-		if wait > 0 {
-			timer = time.After(wait)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-timer:
-		}
-	}
+	return follow(ctx, k.store, k.step, state.TableMembers, state.TableCluster)
 }
 
 // step repairs faults that are due. It returns the time until the next check, or 0 to wait for a change of the state.

@@ -3,9 +3,13 @@ package cluster
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -21,7 +25,7 @@ type identity struct {
 	fingerprint string
 	// who is nil before the member belongs to a cluster.
 	who *memberID
-	// cluster is the cluster's id. During a bootstrap it is known before who.
+	// cluster is the cluster's id. It is set before the member serves, which in a bootstrap is before who.
 	cluster string
 }
 
@@ -104,6 +108,49 @@ func (i *identity) saveMembership(w memberID, chain, roots []byte) error {
 	if err := pki.WriteFile(i.file(), append(data, '\n')); err != nil {
 		return err
 	}
-	i.who, i.cluster = &w, w.Cluster
+	i.who = &w
 	return i.clearBootstrapMark()
+}
+
+// removedMark is the file of DATA/identity that keeps a removed server from starting again.
+const removedMark = "removed"
+
+func (i *identity) markRemoved() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
+
+// clearRemoved lets a removed server start again, after it has recreated the cluster.
+func (i *identity) clearRemoved() error {
+	if err := os.Remove(filepath.Join(i.dir, removedMark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Internal, "cannot clear the server's removal mark: %w", err)
+	}
+	return nil
+}
+
+// Removed reports whether the server of a data directory was removed from its cluster: it does not start any more.
+func Removed(dataDir string) bool {
+	_, err := os.Stat(filepath.Join(identityDir(dataDir), removedMark))
+	return err == nil
+}
+
+// LockFile, in the data directory, is locked by a running member and holds its process id.
+const LockFile = "lock"
+
+// Lock keeps a second process out of the data directory.
+func Lock(dir string) (unlock func(), err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, errs.New(errs.Internal, "cannot make the data directory: %w", err)
+	}
+	f, err := os.OpenFile(filepath.Join(dir, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot lock the data directory: %w", err)
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		f.Close()
+		return nil, errs.New(errs.Conflict, "cannot start: another process runs on %s", dir).
+			WithHint("stop it, or give another --data")
+	}
+	// Record the pid for finding the process. This fails on a full disk, which the log reports with a remedy.
+	if f.Truncate(0) == nil {
+		_, _ = fmt.Fprintln(f, os.Getpid())
+	}
+	return sync.OnceFunc(func() { f.Close() }), nil
 }

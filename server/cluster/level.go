@@ -15,40 +15,34 @@ import (
 // enables new commands automatically after the last member.
 type leveller struct {
 	store  *state.Store
-	raft   levelRaft
+	raft   proposer
 	caller *provisionrv1.Caller
 	log    *slog.Logger
 }
 
-// levelRaft is the part of consensus that leveller uses.
-type levelRaft interface {
-	LeaderLoop(ctx context.Context, f func(context.Context) error) error
+// proposer commits commands.
+type proposer interface {
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
 }
 
-// run raises the level whenever this member leads, until ctx ends.
+// run raises the level during one term as leader.
 func (l *leveller) run(ctx context.Context) error {
-	return l.raft.LeaderLoop(ctx, func(ctx context.Context) error {
-		for {
-			changed := l.store.Watch(state.TableMembers, state.TableCluster)
-			var again <-chan time.Time
-			if level := nextLevel(l.store.Read()); level > 0 {
-				_, err := l.raft.Do(ctx, l.caller, rand.Text(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{
-					SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level},
-				}})
-				if err != nil && ctx.Err() == nil {
-					l.log.Warn("cannot raise the feature level; trying again", "level", level, "err", err)
-					again = time.After(admitRetry)
-				}
-			}
-			select {
-			case <-ctx.Done():
-				return ctx.Err()
-			case <-changed:
-			case <-again:
-			}
-		}
-	})
+	return follow(ctx, l.store, l.raise, state.TableMembers, state.TableCluster)
+}
+
+func (l *leveller) raise(ctx context.Context) (again time.Duration) {
+	level := nextLevel(l.store.Read())
+	if level == 0 {
+		return 0
+	}
+	_, err := l.raft.Do(ctx, l.caller, rand.Text(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{
+		SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level},
+	}})
+	if err != nil && ctx.Err() == nil {
+		l.log.Warn("cannot raise the feature level; trying again", "level", level, "err", err)
+		return admitRetry
+	}
+	return 0
 }
 
 // nextLevel returns the highest level that all members support, or 0 if the cluster has reached it.

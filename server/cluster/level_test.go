@@ -34,8 +34,6 @@ type oneLog struct {
 	index uint64
 }
 
-func (l *oneLog) LeaderLoop(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
-
 func (l *oneLog) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,8 +183,6 @@ type levels struct {
 	refuse int
 	asked  []uint32
 }
-
-func (l *levels) LeaderLoop(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
 
 func (l *levels) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	level := cmd.GetSetFeatureLevel().GetLevel()

@@ -55,17 +55,17 @@ func (m *Member) startLoops(ctx context.Context, group *errgroup.Group, hooks Ho
 	c, caller := &m.config, m.self.caller()
 	log := c.Logger.With("part", "member")
 	members := &admission{store: c.Store, raft: m.Node, log: log}
-	group.Go(func() error { return members.run(ctx) })
 	levels := &leveller{store: c.Store, raft: m.Node, caller: caller, log: log}
-	group.Go(func() error { return levels.run(ctx) })
 	key := &dataKey{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
 	group.Go(func() error { return key.run(ctx) })
 	roots := &authorities{store: c.Store, ca: m.CA, members: m.Node.Members, commit: m.Commit, log: c.Logger}
-	group.Go(func() error { return m.Node.LeaderLoop(ctx, roots.keepSSH) })
-	group.Go(func() error { return m.Node.LeaderLoop(ctx, roots.keep) })
+	leading := []func(context.Context) error{members.run, levels.run, roots.keepSSH, roots.keep}
 	if c.RemoveDeadAfter > 0 {
 		dead := &deadMembers{after: c.RemoveDeadAfter, members: m.Node.Members, caller: caller, hooks: hooks}
-		group.Go(func() error { return m.Node.LeaderLoop(ctx, dead.remove) })
+		leading = append(leading, dead.remove)
+	}
+	for _, run := range leading {
+		group.Go(func() error { return m.Node.LeaderLoop(ctx, run) })
 	}
 }
 
@@ -115,22 +115,32 @@ func (m *Member) keepKnown(ctx context.Context) error {
 		return nil
 	case <-m.known.caughtUp:
 	}
-	for {
-		changed := m.config.Store.Watch(state.TableMembers, state.TableRevocations)
+	return follow(ctx, m.config.Store, func(context.Context) (again time.Duration) {
 		snapshot := m.config.Store.Read()
 		if err := errors.Join(m.id.saveServers(snapshot), m.book.update(snapshot)); err != nil {
 			m.config.Logger.Warn("cannot save the server list for the next start", "err", err)
 		}
-		var again <-chan time.Time
 		if len(m.known.unrecordedServers()) > 0 {
-			again = time.After(leavingCheck)
+			again = leavingCheck
 		}
 		m.listener.Sever()
+		return again
+	}, state.TableMembers, state.TableRevocations)
+}
+
+// follow calls step until ctx ends: at once, whenever one of the tables changes, and after the time that step returns unless that is 0.
+func follow(ctx context.Context, store *state.Store, step func(context.Context) (again time.Duration), tables ...state.Table) error {
+	for {
+		changed := store.Watch(tables...)
+		var timer <-chan time.Time
+		if again := step(ctx); again > 0 {
+			timer = time.After(again)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-again:
+		case <-timer:
 		}
 	}
 }

@@ -57,7 +57,11 @@ func (k *keyed) signs() {
 }
 
 func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
-	for seed := range uint64(30) {
+	seeds := uint64(30)
+	if testing.Short() {
+		seeds = 5
+	}
+	for seed := range seeds {
 		k, random := newSharedKey(t), mathrand.New(mathrand.NewPCG(seed, 0))
 		// Each plan is committed in order, until one of its commands is refused.
 		var plans [3][]*raftlogv1.Command

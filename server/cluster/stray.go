@@ -4,9 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +11,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/pki"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -32,25 +28,6 @@ const (
 
 // ErrRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
 var ErrRemoved = errors.New("this server was removed from the cluster")
-
-// removedMark is the file of DATA/identity that keeps a removed server from starting again.
-const removedMark = "removed"
-
-func (i *identity) markRemoved() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
-
-// clearRemoved lets a removed server start again, after it has recreated the cluster.
-func (i *identity) clearRemoved() error {
-	if err := os.Remove(filepath.Join(i.dir, removedMark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errs.New(errs.Internal, "cannot clear the server's removal mark: %w", err)
-	}
-	return nil
-}
-
-// Removed reports whether the server of a data directory was removed from its cluster: it does not start any more.
-func Removed(dataDir string) bool {
-	_, err := os.Stat(filepath.Join(identityDir(dataDir), removedMark))
-	return err == nil
-}
 
 // strayWatch notices that this member has moved or was removed.
 type strayWatch struct {
