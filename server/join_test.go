@@ -17,6 +17,7 @@ import (
 
 // A voter with an empty log could elect a leader that lacks acknowledged writes.
 func TestEmptyServerInheritsNoVote(t *testing.T) {
+	t.Parallel()
 	for name, recordDeleted := range map[string]bool{"the same token again": false, "after an interrupted removal": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newTrio(t)

@@ -124,6 +124,7 @@ func TestRemovedServer(t *testing.T) {
 // TestRemovalFromAPairKeepsTheMajority: the removal needs the leaving server after its record is deleted, to commit the change as the
 // leader or to forward it as the server that was called.
 func TestRemovalFromAPairKeepsTheMajority(t *testing.T) {
+	t.Parallel()
 	for name, leaving := range map[string]string{"the leader": "a", "the called server": "b"} {
 		t.Run(name, func(t *testing.T) {
 			c := newTrio(t)

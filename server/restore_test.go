@@ -49,7 +49,9 @@ type running struct {
 	ended chan error
 }
 
+// newTrio makes its test parallel, because members mostly wait for each other.
 func newTrio(t *testing.T) *trio {
+	t.Parallel()
 	c := &trio{t: t, agents: t.TempDir(), members: map[string]*running{}, patience: 2 * time.Second}
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
 		if err := os.WriteFile(filepath.Join(c.agents, name), []byte(name), 0o755); err != nil {
@@ -390,7 +392,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.healthy("a restore that knows of a removed member")
-	c.said("DataKeyReplaced", "known to c")
+	c.said("DataKeyReplaced", "known to", " c, which is not a member")
 	s := c.leader().store.Read()
 	if key := s.SealedKey(); s.Member("c") != nil || key.GetWrapped()["c"] != nil || key.GetNewest() <= before {
 		t.Errorf("the removed member has a record or the key: %v, data key %d after %d", s.Member("c"), key.GetNewest(), before)
