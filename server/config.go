@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -15,7 +14,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/backup"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/signin"
 )
 
@@ -96,8 +94,6 @@ type Config struct {
 	OTLPEndpoint string
 	// LogLevel is the level of Logger, which the API may change. Default: the level is fixed.
 	LogLevel *slog.LevelVar
-	// Simulate runs the agent of a simulated machine until ctx ends. Default: machines of the provider sim never join.
-	Simulate func(ctx context.Context, m sim.Machine) error
 	// Simulation is for tests of the whole system.
 	Simulation Simulation
 	// Version is the release that this member reports.

@@ -12,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/consensus"
+	"github.com/provisionr/provisionr/server/provider/hosting"
 )
 
 // openMember locks the data directory and loads this server's identity.
@@ -62,7 +63,7 @@ func (s *Server) localNetwork() *provisionrv1.Network {
 	return &provisionrv1.Network{
 		ApiVersion: spec.APIVersion, Kind: "Network", Metadata: &provisionrv1.Metadata{Name: localName},
 		Spec: &provisionrv1.NetworkSpec{
-			Cidr: cidr.String(), Provider: localName, Gateway: gatewayOf(cidr).String(), Managed: true,
+			Cidr: cidr.String(), Provider: localName, Gateway: hosting.GatewayOf(cidr).String(), Managed: true,
 		},
 	}
 }

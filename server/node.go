@@ -10,9 +10,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/member"
-	"github.com/provisionr/provisionr/server/provider/remote"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/session"
 )
 
@@ -28,7 +29,15 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 		return err
 	}
 	rpc := member.NewServer(member.NewService(membership{s.node, s}, s.hub), options...)
-	memberv1.RegisterProviderServiceServer(rpc, remote.NewServer(&s.providers))
+	c := &s.config
+	s.providers, err = hosting.New(hosting.Config{
+		Kinds: c.Kinds, Store: s.store, Conns: s.conns, Leads: s.node.IsLeader,
+		Env:    provider.Env{Member: c.Name, ClusterID: s.cluster(), DataDir: c.DataDir, CacheDir: c.CacheDir, Progress: c.Progress, Logger: c.Logger},
+		Record: func(ctx context.Context, e *provisionrv1.Event) error { return s.member.Commit(ctx, eventCommand(e)) },
+	}, rpc)
+	if err != nil {
+		return err
+	}
 	serveGRPC(ctx, group, rpc, listener)
 	return nil
 }

@@ -2,13 +2,14 @@ package server
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/netip"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -22,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/notify"
+	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/session"
@@ -53,7 +55,12 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err := s.serveAPI(ctx, group, hosts); err != nil {
 		return err
 	}
-	group.Go(func() error { return s.serveGateways(ctx, gateways) })
+	later := &hosting.Gateways{
+		Member: s.config.Name, Store: s.store, Current: s.member.Current, Register: s.member.Register,
+		Ports:     map[uint16]func(net.Listener){s.config.Ports.API: s.apiPort.add, s.config.Ports.Agent: s.agentPort.add},
+		Listening: s.config.listensOn, ListenDNS: s.names.Listen, Logger: s.config.Logger,
+	}
+	group.Go(func() error { return later.Run(ctx, gateways) })
 	s.warner = &notify.Warner{
 		Store: s.store, Authorities: s.ca.Authorities, Members: membership{s.node, s}.Members, Commit: s.member.Commit, Logger: s.config.Logger,
 	}
@@ -110,7 +117,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	}
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
-		Agents: s.fleet, Consoles: consoles{s}, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: trials{s}, Seed: s.plannedSeed, Adoption: s.adoption,
+		Agents: s.fleet, Consoles: s.providers, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Firewall: planner.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
 		RebootTimeout: planner.RebootDeadline, VpnNodes: desired.VpnNodes,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
@@ -149,7 +156,7 @@ func (s *Server) bootHandler() (http.Handler, error) {
 
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
-		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.directory, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
+		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.providers, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
 		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
@@ -201,8 +208,20 @@ func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	}
 }
 
-// reportTimeout bounds the commit of an event or of this member's record.
-const reportTimeout = 10 * time.Second
+// seed returns the inputs for the user-data of machines in a network.
+func (s *Server) seed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
+	if owner := hosting.GatewayOwner(snapshot, network); owner != "" && snapshot.Member(owner).GetNetworkHosts()[network.GetMetadata().GetName()] == "" {
+		return nil, errs.New(errs.Unavailable, "member %s has not yet published its address on network %s", owner, network.GetMetadata().GetName())
+	}
+	return s.plannedSeed(snapshot, network)
+}
+
+// plannedSeed is seed for a network that may not be applied yet.
+func (s *Server) plannedSeed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
+	seed := &provisionrv1.Seed{CaPins: s.ca.Pins(), AgentSha256: s.agents.SHA256(), AgentVersion: s.config.Version}
+	seed.ApiEndpoints, seed.AgentEndpoints = snapshot.Endpoints(network.GetMetadata().GetName())
+	return seed, nil
+}
 
 func eventCommand(e *provisionrv1.Event) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}}

@@ -28,9 +28,7 @@ import (
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/member"
 	"github.com/provisionr/provisionr/server/notify"
-	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/provider/local"
-	"github.com/provisionr/provisionr/server/provider/remote"
+	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/tracing"
@@ -49,14 +47,11 @@ type Server struct {
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper
 	// online signs the answers of names.
-	online *dnssec.Online
-	names  *dnszone.Service
-	hub    *session.Hub
-	fleet  *fleet.Fleet
-	local  *local.Provider
-	// providers run on this member; directory also finds those of other members.
-	providers provider.Registry
-	directory *remote.Directory
+	online    *dnssec.Online
+	names     *dnszone.Service
+	hub       *session.Hub
+	fleet     *fleet.Fleet
+	providers *hosting.Providers
 	agents    *boot.Agents
 	// actor makes changes on behalf of workflow runs.
 	actor *api.Actor
@@ -146,10 +141,14 @@ func (s *Server) runParts(asked context.Context) error {
 			cancel()
 		})()
 	}
-	gateways, err := s.startProviders(ctx, group)
-	if err != nil {
-		return err
+	var gateways []netip.Addr
+	if s.config.Local != nil {
+		if err := s.providers.StartLocal(ctx, group, s.localNetwork()); err != nil {
+			return err
+		}
+		gateways = append(gateways, hosting.GatewayOf(s.config.Local.CIDR))
 	}
+	s.providers.Start(ctx, group)
 	if err := s.serve(ctx, group, gateways...); err != nil {
 		return err
 	}
@@ -177,12 +176,12 @@ func (s *Server) cluster() string { return s.member.ClusterID() }
 func (s *Server) self() *provisionrv1.Member {
 	c := &s.config
 	hosts := map[string]string{}
-	for network, gateway := range s.gateways(s.store.Read()) {
+	for network, gateway := range hosting.GatewaysOf(s.store.Read(), c.Name) {
 		hosts[network] = gateway.String()
 	}
 	maps.Copy(hosts, c.NetworkHosts)
 	if c.Local != nil {
-		hosts[localName] = gatewayOf(c.Local.CIDR).String()
+		hosts[localName] = hosting.GatewayOf(c.Local.CIDR).String()
 	}
 	return &provisionrv1.Member{
 		Metadata:     &provisionrv1.Metadata{Name: c.Name},
@@ -217,5 +216,3 @@ func (s *Server) makeNames() (err error) {
 	})
 	return err
 }
-
-func gatewayOf(cidr netip.Prefix) netip.Addr { return cidr.Masked().Addr().Next() }

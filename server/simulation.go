@@ -7,7 +7,6 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/server/consensus"
-	"github.com/provisionr/provisionr/server/provider"
 )
 
 // Simulation replaces what a member needs from outside its process, so that a whole cluster can run in virtual time: see
@@ -18,8 +17,6 @@ type Simulation struct {
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	// Zones receives each version of the zones in place of the DNS port.
 	Zones func(*zone.Set)
-	// Cloud replaces providers of the kind sim by one whose machines outlive the member.
-	Cloud func(clusterID string) provider.Provider
 	// Raft adjusts the configuration of consensus.
 	Raft func(*consensus.Config)
 	// FleetInterval is how often members ask each other for their agents.

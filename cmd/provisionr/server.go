@@ -6,12 +6,26 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/local"
+	"github.com/provisionr/provisionr/server/provider/qemu"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/provider/static"
 )
+
+// kinds returns the kinds of providers in this build.
+func kinds() []provider.Kind {
+	return append(clouds(),
+		local.Kind(),
+		qemu.Kind(),
+		sim.Kind(host.Simulate),
+		static.Kind(),
+	)
+}
 
 func run(s render.Streams, args []string) int {
 	if len(args) > 0 && args[0] == local.InitCommand {
 		return local.Init(args[1:])
 	}
-	return cli.Main(host.NewRoot(s, clouds()...), s, args)
+	return cli.Main(host.NewRoot(s, kinds()...), s, args)
 }

@@ -62,6 +62,10 @@ func newCluster(t *testing.T) *cluster {
 	}
 	// The process id keeps two runs on one host apart.
 	address := netip.AddrFrom4([4]byte{127, 94, byte(os.Getpid() >> 8), byte(os.Getpid()) | 1})
+	kind := sim.Kind(nil)
+	kind.New = func(env provider.Env, _ *provisionrv1.Provider) (provider.Provider, error) {
+		return c.cloud.Provider(env.ClusterID), nil
+	}
 	var admin server.Credentials
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -69,9 +73,9 @@ func newCluster(t *testing.T) *cluster {
 			Name: "s1", DataDir: filepath.Join(dir, "data"), CacheDir: dir, AgentDir: dir, Version: "test", Logger: slog.New(slog.DiscardHandler),
 			Listen: []netip.Addr{address}, Advertise: address.String(), Bootstrap: true,
 			Admin: func(given server.Credentials) error { admin = given; return nil }, Ready: func() { close(ready) },
+			Kinds: []provider.Kind{kind},
 			Simulation: server.Simulation{
 				Zones: func(*zone.Set) {}, Raft: func(raft *consensus.Config) { c.store = raft.Store },
-				Cloud: func(id string) provider.Provider { return c.cloud.Provider(id) },
 			},
 		})
 	}()

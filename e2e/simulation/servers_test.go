@@ -20,6 +20,7 @@ import (
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/consensus"
 	"github.com/provisionr/provisionr/server/provider"
@@ -108,11 +109,15 @@ func (m *member) start() {
 		return
 	}
 	process, config := m.net.attach(m.address), m.config
+	kind := sim.Kind(nil)
+	kind.New = func(env provider.Env, _ *provisionrv1.Provider) (provider.Provider, error) {
+		return lastingCloud{m.cloud.Provider(env.ClusterID)}, nil
+	}
+	config.Kinds = []provider.Kind{kind}
 	config.Simulation = server.Simulation{
 		Listen: process.listen,
 		Dial:   func(ctx context.Context, _, address string) (net.Conn, error) { return process.dial(ctx, address) },
 		Zones:  func(set *zone.Set) { m.checkZones(m.zones, set); m.zones = set },
-		Cloud:  func(cluster string) provider.Provider { return lastingCloud{m.cloud.Provider(cluster)} },
 		Raft:   m.adjustRaft, FleetInterval: raftTimeout,
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -88,8 +88,9 @@ func TestSiblings(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, parent := range []string{"agent/resource", "server/provider"} {
 			for _, imported := range p.Imports {
-				// server/provider/host is no provider, but what those on the server's own host share.
-				if path.Dir(p.ImportPath) == module+parent && path.Dir(imported) == module+parent && imported != module+"server/provider/host" {
+				// Neither host, which those on the server's own host share, nor hosting, which runs them, is a provider.
+				exempt := imported == module+"server/provider/host" || p.ImportPath == module+"server/provider/hosting"
+				if path.Dir(p.ImportPath) == module+parent && path.Dir(imported) == module+parent && !exempt {
 					t.Errorf("%s imports its sibling %s", p.ImportPath, imported)
 				}
 			}
@@ -108,14 +109,11 @@ func TestOwners(t *testing.T) {
 		{"github.com/miekg/dns", []string{"dnsserver", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
 		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "agent", "e2e"}},
-		{"github.com/aws/aws-sdk-go-v2", []string{"server/provider/aws", "server/backup", "e2e/support/ec2test"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
 		{"github.com/prometheus", []string{"server/metrics"}},
 		{"go.opentelemetry.io", []string{"server/tracing"}},
 		{"filippo.io/age", []string{"server/backup"}},
-		{"github.com/aws/smithy-go", []string{"server/provider/aws", "e2e/support/ec2test"}},
-		{"google.golang.org/api", []string{"server/provider/gce", "e2e/support/gcetest"}},
-		{"github.com/gophercloud/gophercloud", []string{"server/provider/openstack"}},
+		{module + "server/provider/host", []string{"server/provider", "e2e"}},
 	}
 	for _, p := range packages(t) {
 		for _, imported := range p.Imports {
@@ -166,16 +164,31 @@ func TestCommandLineIsPortable(t *testing.T) {
 	}
 }
 
-// TestDemoLinksNoCloud checks that the build for `make demo` needs no cloud's SDK.
+// TestDemoLinksNoCloud checks that the build for `make demo` links no cloud's SDK. The clouds are the providers that it lacks, and their
+// SDKs are the libraries that they import.
 func TestDemoLinksNoCloud(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "-tags=noclouds", module+"cmd/provisionr").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for dep := range strings.FieldsSeq(string(out)) {
-		for _, sdk := range []string{"github.com/aws/", "google.golang.org/api/", "cloud.google.com/", "github.com/gophercloud/"} {
-			if strings.HasPrefix(dep, sdk) {
-				t.Errorf("the build with the tag noclouds links %s", dep)
+	demo := strings.Fields(string(out))
+	for _, cloud := range []string{"aws", "gce", "openstack"} {
+		if slices.Contains(demo, module+"server/provider/"+cloud) {
+			t.Errorf("the build with the tag noclouds links the provider %s", cloud)
+		}
+	}
+	general := func(imported string) bool {
+		site, _, _ := strings.Cut(imported, "/")
+		return !strings.Contains(site, ".") || site == "golang.org" || strings.HasPrefix(imported, module) ||
+			strings.HasPrefix(imported, "google.golang.org/protobuf/")
+	}
+	for _, p := range packages(t) {
+		if path.Dir(p.ImportPath) != module+"server/provider" || slices.Contains(demo, p.ImportPath) {
+			continue
+		}
+		for _, imported := range p.Imports {
+			if !general(imported) && slices.Contains(demo, imported) {
+				t.Errorf("the build with the tag noclouds links %s, which belongs to %s", imported, p.ImportPath)
 			}
 		}
 	}

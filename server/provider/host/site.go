@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 )
@@ -23,6 +24,14 @@ type Site struct {
 	Archive archive.Config
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
+}
+
+// NewSite returns the site of a member's provider.
+func NewSite(env provider.Env, name, dir string) Site {
+	return Site{
+		ClusterID: env.ClusterID, Name: name, DataDir: dir, Logger: env.Logger,
+		Archive: archive.Config{CacheDir: env.CacheDir, AllowHosts: env.RepositoryHost, Progress: env.Progress, Logger: env.Logger},
+	}
 }
 
 // Complete validates the site and fills in defaults.
@@ -54,6 +63,11 @@ func (s *Site) Scope() string { return Scope(s.ClusterID, s.Name) }
 // Launch has returned or the server has died.
 func Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true}
+}
+
+// Kind returns a kind of provider that has [Capabilities].
+func Kind(name string, build func(provider.Env, *provisionrv1.Provider) (provider.Provider, error)) provider.Kind {
+	return provider.Kind{Name: name, New: build, Capabilities: func(*provisionrv1.Provider) provider.Capabilities { return Capabilities() }}
 }
 
 // CheckLaunch returns Invalid for a request that is malformed or belongs to another cluster.

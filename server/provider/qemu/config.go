@@ -47,6 +47,17 @@ type Provider struct {
 
 var _ provider.Provider = (*Provider)(nil)
 
+// Dir returns the directory that has a subdirectory of machines for each of a member's providers.
+func Dir(dataDir string) string { return filepath.Join(dataDir, "qemu") }
+
+// Kind creates the providers of the kind qemu.
+func Kind() provider.Kind {
+	return host.Kind("qemu", func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		name := p.GetMetadata().GetName()
+		return New(Config{Site: host.NewSite(env, name, filepath.Join(Dir(env.DataDir), name)), Spec: p.GetSpec().GetQemu()})
+	})
+}
+
 // New checks the configuration and reads what an earlier Provider left in DataDir. It changes nothing on the host except for creating
 // the directories. It fails when not run by root. Resolve and Launch detect missing QEMU.
 func New(config Config) (*Provider, error) {

@@ -32,6 +32,17 @@ type Config struct {
 	Boot func(ctx context.Context, m Machine) error
 }
 
+// Kind creates the providers of the kind sim. boot is their Config.Boot.
+func Kind(boot func(ctx context.Context, m Machine) error) provider.Kind {
+	return provider.Kind{
+		Name: "sim",
+		New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+			return New(Config{ClusterID: env.ClusterID, Spec: p.GetSpec().GetSim(), CallsPerSecond: p.GetSpec().GetCallsPerSecond(), Boot: boot})
+		},
+		Capabilities: func(p *provisionrv1.Provider) provider.Capabilities { return Capabilities(p.GetSpec().GetSim()) },
+	}
+}
+
 // New makes a cloud and returns the provider of a cluster on it. The machines are gone with the process. Run it with
 // Provider.Run.
 func New(c Config) (*Provider, error) {

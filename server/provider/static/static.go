@@ -27,6 +27,13 @@ type Provider struct{ config Config }
 
 var _ provider.Provider = (*Provider)(nil)
 
+// Kind creates the providers of the kind static.
+func Kind() provider.Kind {
+	return provider.Kind{Name: "static", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
+		return New(Config{Name: p.GetMetadata().GetName(), Machines: env.Machines})
+	}}
+}
+
 // New returns a provider.
 func New(c Config) (*Provider, error) {
 	if c.Name == "" || c.Machines == nil {

@@ -19,8 +19,9 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server"
 	"github.com/provisionr/provisionr/server/cluster"
+	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 
 // stopTimeout is how long the servers may take to stop before they are killed.
@@ -119,7 +120,7 @@ func down(ctx context.Context, data string, s render.Streams) error {
 		return err
 	}
 	// The kept disks of virtual machines are in the data directory too.
-	kept := globIn(data, server.QemuDir("s*"), "*", "disks", "*")
+	kept := globIn(data, qemu.Dir("s*"), "*", "disks", "*")
 	if err := removeData(data, s); err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func cleanHost(ctx context.Context, data string, s render.Streams) error {
 			return err
 		}
 		dir := filepath.Dir(filepath.Dir(file))
-		if err := server.CleanHost(ctx, dir, cluster, slog.New(slog.NewTextHandler(s.Err, nil))); err != nil {
+		if err := hosting.Clean(ctx, dir, cluster, slog.New(slog.NewTextHandler(s.Err, nil))); err != nil {
 			return err
 		}
 	}

@@ -5,7 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/cluster"
+	"github.com/provisionr/provisionr/server/provider/hosting"
 )
 
 // newReleaseHost is for packaging/preremove. A purge cannot do this itself, because the program is gone by then.
@@ -21,11 +22,16 @@ func newReleaseHost() *cobra.Command {
 			if !anyFile(identity) {
 				return nil
 			}
-			cluster, err := clusterOf(identity)
+			id, err := clusterOf(identity)
 			if err != nil {
 				return err
 			}
-			return server.ReleaseHost(cmd.Context(), data, cluster)
+			unlock, err := cluster.Lock(data)
+			if err != nil {
+				return err
+			}
+			defer unlock()
+			return hosting.Release(cmd.Context(), data, id)
 		},
 	}
 	cmd.Flags().StringVar(&data, "data", "/var/lib/provisionr", "data directory")

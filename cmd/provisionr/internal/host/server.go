@@ -165,7 +165,7 @@ func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 	c := server.Config{
 		Name: f.name, ClusterName: f.clusterName, Domain: f.domain, DataDir: f.data, Advertise: f.advertise,
 		Ports: f.ports, Bootstrap: f.bootstrap, JoinToken: f.joinToken, JoinAddress: f.joinAddress,
-		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache, Simulate: simulate,
+		DNSRateLimit: f.dnsRate, NetworkHosts: f.networkHosts, AgentDir: f.agentDir, Version: version.Version, CacheDir: f.cache,
 		Notify: f.notify, NonVoting: f.nonVoting, HoldFeatureLevel: f.holdFeatureLevel, RemoveDeadAfter: f.removeDeadAfter, AuditDays: f.auditDays,
 		Logger: slog.New(slog.NewTextHandler(s.Err, &slog.HandlerOptions{Level: level})), LogLevel: level, OTLPEndpoint: f.otlpEndpoint,
 		Progress: func(line string) { fmt.Fprintln(s.Out, line) }, Kinds: f.kinds,

@@ -19,7 +19,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
-	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/provider/local"
+	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 
 // The files of the packaged service. See packaging/.
@@ -109,7 +110,7 @@ func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 	switch {
 	case flags.Changed("data"):
 		return errs.New(errs.Invalid, "--data: the service keeps its data in %s", flags.Lookup("data").DefValue).WithHint("mount your disk there")
-	case !f.local && (anyFile(server.LocalDir(f.data)+"/machines/*") || anyFile(server.QemuDir(f.data)+"/*")):
+	case !f.local && (anyFile(local.Dir(f.data)+"/machines/*") || anyFile(qemu.Dir(f.data)+"/*")):
 		// systemd would give all files of those machines to the service's user.
 		return errs.New(errs.Conflict, "cannot set up the service: %s holds machines, which need root", f.data).WithHint("pass --local")
 	case anyFile(f.readyFile()) || f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil:

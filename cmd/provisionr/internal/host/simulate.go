@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// simulate runs the real agent code for a machine of the sim provider. This is the only link between server and agent code.
-func simulate(ctx context.Context, m sim.Machine) error {
+// Simulate runs the real agent code for a machine of the sim provider. This is the only link between server and agent code.
+func Simulate(ctx context.Context, m sim.Machine) error {
 	supervise := func(ctx context.Context, c agent.Config) error {
 		for {
 			if restarted, err := runUntilRestart(ctx, c, m.Restarted); !restarted {

@@ -21,6 +21,11 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/local"
+	"github.com/provisionr/provisionr/server/provider/qemu"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/provider/static"
 )
 
 // testCluster is a real server whose machines are simulated, with the real agent in each.
@@ -43,7 +48,8 @@ func startCluster(t *testing.T) *testCluster {
 		Name: "a", DataDir: t.TempDir(), CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Bootstrap: true,
 		Listen: []netip.Addr{netip.MustParseAddr("127.0.0.1")}, Logger: slog.New(slog.DiscardHandler), Version: "v1",
 		Ports: server.Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)},
-		Admin: func(c server.Credentials) error { admin <- c; return nil }, Ready: func() { close(ready) }, Simulate: simulate,
+		Admin: func(c server.Credentials) error { admin <- c; return nil }, Ready: func() { close(ready) },
+		Kinds: []provider.Kind{local.Kind(), qemu.Kind(), sim.Kind(Simulate), static.Kind()},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

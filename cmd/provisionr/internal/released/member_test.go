@@ -15,7 +15,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/server"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/provider/static"
 )
 
 var loopback = netip.MustParseAddr("127.0.0.1")
@@ -51,9 +53,9 @@ func start(t *testing.T, dir, machines string) *member {
 		NetworkHosts: map[string]string{"rack": "10.78.0.1"},
 		Admin:        func(server.Credentials) error { return nil },
 		Ready:        func() { close(ready); <-acting.Done() },
-		Simulate: func(ctx context.Context, m sim.Machine) error {
+		Kinds: []provider.Kind{static.Kind(), sim.Kind(func(ctx context.Context, m sim.Machine) error {
 			return simulated.Run(ctx, simulated.Machine{UserData: m.UserData, Version: "test", Dir: machines})
-		},
+		})},
 	}
 	go func() { ended <- server.Run(ctx, c); close(ended) }()
 	m.act = act

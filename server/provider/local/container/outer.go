@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/server/provider/host"
+	"github.com/provisionr/provisionr/server/provider/host/network"
 )
 
 // Init is the helpers' main function: args are the arguments after [Command]. It returns the exit status.
@@ -216,10 +217,8 @@ func connect(link Link, pid int) error {
 		return err
 	}
 	// The kernel removes the previous boot's link asynchronously.
-	if old, err := netlink.LinkByName(link.Host); err == nil {
-		if err := netlink.LinkDel(old); err != nil && !errors.Is(err, unix.ENODEV) {
-			return err
-		}
+	if err := network.RemoveLink(link.Host); err != nil {
+		return err
 	}
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MasterIndex, attrs.MTU = link.Host, bridge.Attrs().Index, bridge.Attrs().MTU

@@ -1,18 +1,22 @@
-package server
+package hosting
 
 import (
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -71,6 +75,7 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 				}
 				return built{seed: p.GetSpec().GetSim().GetSeed(), log: log}, nil
 			},
+			capabilities: new(Providers).capabilities,
 			report: func(_ context.Context, p *provisionrv1.Provider, err error) {
 				said.add(p.GetMetadata().GetName() + ": " + err.Error())
 			},
@@ -153,13 +158,39 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 
 // What a member does not know it does not take for absent.
 func TestBrokenKeepsItsCapabilities(t *testing.T) {
-	b := builders()["local"]
-	if c := b.capabilities(nil); !c.HostBound || !c.ManagedAddresses {
+	h := &Providers{config: Config{Kinds: []provider.Kind{local.Kind()}, Env: provider.Env{Logger: slog.New(slog.DiscardHandler)}}}
+	p := &provisionrv1.Provider{Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{}}}}
+	if c := h.capabilities(p); !c.HostBound || !c.ManagedAddresses {
 		t.Errorf("%+v", c)
 	}
-	s := &Server{config: Config{Name: "a"}}
-	if _, err := s.buildLocal(nil); provider.KindOf(err) != provider.Invalid {
+	if _, err := h.build(p); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("containers without --local: %v", err)
+	}
+}
+
+// A build without clouds may be started on the data of a cluster that has machines there.
+func TestMachinesOfAMissingKindAreUnknown(t *testing.T) {
+	store := state.New()
+	cloud := &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: &provisionrv1.ProviderSpec{
+		Type: &provisionrv1.ProviderSpec_Aws{Aws: &provisionrv1.AwsProvider{Region: "eu-central-1"}},
+	}}
+	change(store, func(tx *state.Tx) { tx.Put(cloud) })
+	h := &Providers{config: Config{Store: store, Leads: func() bool { return false }, Env: provider.Env{Member: "a", Logger: slog.New(slog.DiscardHandler)}}}
+	var group errgroup.Group
+	t.Cleanup(func() { _ = group.Wait() })
+	h.Start(t.Context(), &group)
+	p, err := h.here.Provider("cloud")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var listed error
+	for _, err := range p.List(t.Context()) {
+		listed = err
+	}
+	for call, err := range map[string]error{"List": listed, "Terminate": p.Terminate(t.Context(), "m", "i-1")} {
+		if provider.KindOf(err) != provider.Unknown || !strings.Contains(err.Error(), "make build") {
+			t.Errorf("%s = %v, want an unknown outcome with the remedy", call, err)
+		}
 	}
 }
 

@@ -1,4 +1,4 @@
-package server
+package hosting
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 	"github.com/provisionr/provisionr/server/provider/host/network"
@@ -17,19 +16,16 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 
-// QemuDir returns the directory that has a subdirectory of machines for each qemu provider.
-func QemuDir(dataDir string) string { return filepath.Join(dataDir, "qemu") }
-
-// CleanHost removes a stopped member's machines, and everything created for them, from this host.
-func CleanHost(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {
+// Clean removes a stopped member's machines, and everything created for them, from this host.
+func Clean(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {
 	err := cleanLocal(ctx, dataDir, cluster, logger)
-	names, readErr := os.ReadDir(QemuDir(dataDir))
+	names, readErr := os.ReadDir(qemu.Dir(dataDir))
 	if readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
 		err = errors.Join(err, errs.New(errs.Internal, "cannot look for virtual machines: %w", readErr))
 	}
 	for _, name := range names {
 		p, newErr := qemu.New(qemu.Config{Site: host.Site{
-			ClusterID: cluster, Name: name.Name(), DataDir: filepath.Join(QemuDir(dataDir), name.Name()), Logger: logger,
+			ClusterID: cluster, Name: name.Name(), DataDir: filepath.Join(qemu.Dir(dataDir), name.Name()), Logger: logger,
 		}})
 		if newErr == nil {
 			newErr = p.Cleanup(ctx)
@@ -39,20 +35,15 @@ func CleanHost(ctx context.Context, dataDir, cluster string, logger *slog.Logger
 	return err
 }
 
-// ReleaseHost removes the bridges, rules, cgroups and kernel settings of a stopped member, unless it has machines or kept disks on this
-// host. Its data stays, and its next start sets them up again.
-func ReleaseHost(ctx context.Context, dataDir, clusterID string) error {
-	unlock, err := cluster.Lock(dataDir)
-	if err != nil {
-		return err
-	}
-	defer unlock()
+// Release removes the bridges, rules, cgroups and kernel settings of a stopped member, unless it has machines or kept disks on this
+// host. Its data stays, and its next start sets them up again. The caller holds the lock of the data directory.
+func Release(ctx context.Context, dataDir, clusterID string) error {
 	data := os.DirFS(dataDir)
 	glob := func(pattern ...string) []string {
 		names, _ := fs.Glob(data, filepath.Join(pattern...)) // The patterns are valid.
 		return names
 	}
-	localDir, qemuDirs := LocalDir(""), filepath.Join(QemuDir(""), "*")
+	localDir, qemuDirs := local.Dir(""), filepath.Join(qemu.Dir(""), "*")
 	if len(glob(localDir, "machines", "*"))+len(glob(qemuDirs, "machines", "*"))+len(glob(qemuDirs, "disks", "*")) > 0 {
 		return nil
 	}
@@ -75,7 +66,7 @@ func ReleaseHost(ctx context.Context, dataDir, clusterID string) error {
 }
 
 func cleanLocal(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {
-	dir := LocalDir(dataDir)
+	dir := local.Dir(dataDir)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

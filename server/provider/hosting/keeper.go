@@ -1,4 +1,4 @@
-package server
+package hosting
 
 import (
 	"context"
@@ -26,6 +26,8 @@ type keeper struct {
 	store    *state.Store
 	registry *provider.Registry
 	build    func(*provisionrv1.Provider) (provider.Provider, error)
+	// capabilities describes a provider that cannot be created.
+	capabilities func(*provisionrv1.Provider) provider.Capabilities
 	// report records an event about a provider that cannot be created. It is best effort.
 	report func(ctx context.Context, p *provisionrv1.Provider, err error)
 	log    *slog.Logger
@@ -73,13 +75,13 @@ func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
 	complete = true
 	wanted := map[string]bool{}
 	for p := range s.Providers() {
-		name, b := p.GetMetadata().GetName(), builderOf(p)
-		if b.build == nil || b.bound && spec.Owner(p) != k.self {
+		name := p.GetMetadata().GetName()
+		if spec.ProviderKind(p) == "" || spec.Bound(p) && spec.Owner(p) != k.self {
 			continue
 		}
 		wanted[name] = true
 		if old := k.kept[name]; old == nil || old.err != nil || !proto.Equal(old.spec, p.GetSpec()) {
-			k.replace(ctx, p, b)
+			k.replace(ctx, p)
 		}
 		complete = complete && k.kept[name].err == nil
 	}
@@ -95,7 +97,7 @@ func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
 }
 
 // replace stops the old provider before it creates the new one, because two must not share a host.
-func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider, b builder) {
+func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider) {
 	name := p.GetMetadata().GetName()
 	old := k.kept[name]
 	if old != nil {
@@ -104,12 +106,8 @@ func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider, b builde
 	}
 	made, err := k.build(p)
 	if err != nil {
-		caps := provider.Capabilities{HostBound: b.bound}
-		if b.capabilities != nil {
-			caps = b.capabilities(p)
-		}
 		k.kept[name] = &kept{spec: p.GetSpec(), stop: func() {}, err: err}
-		k.registry.Set(name, broken{err, caps})
+		k.registry.Set(name, broken{err, k.capabilities(p)})
 		if old == nil || old.err == nil || old.err.Error() != err.Error() {
 			k.log.Error("cannot start provider", "provider", name, "kind", spec.ProviderKind(p), "err", err)
 			k.report(ctx, p, err)
@@ -146,19 +144,4 @@ func (k *keeper) stopAll() {
 		p.stop()
 	}
 	k.kept = nil
-}
-
-// reportBroken records an event about a provider that cannot be created. Only its owner does so, or the leader if it has none.
-func (s *Server) reportBroken(ctx context.Context, p *provisionrv1.Provider, err error) {
-	if owner := spec.Owner(p); owner != s.config.Name && (owner != "" || !s.node.IsLeader()) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
-	defer cancel()
-	failed := s.member.Commit(ctx, eventCommand(&provisionrv1.Event{
-		Reason: "ProviderFailed", Warning: true, Message: "provider " + p.GetMetadata().GetName() + " on member " + s.config.Name + ": " + err.Error(),
-	}))
-	if failed != nil && ctx.Err() == nil {
-		s.config.Logger.Warn("cannot record an event", "err", failed)
-	}
 }
