@@ -3,6 +3,8 @@ package dnsserver
 import (
 	"encoding/binary"
 	"net/netip"
+
+	"github.com/dchest/siphash"
 )
 
 // Lengths in octets of RFC 7873 section 4 and RFC 9018 section 4.
@@ -52,14 +54,6 @@ func (s *secrets) appendCookie(dst, cookie []byte, client netip.Addr, now uint32
 
 // cookieSum is the hash of RFC 9018 section 4.4: head is the client's cookie, version, reserved octets and time.
 func cookieSum(key *[16]byte, head []byte, client netip.Addr) uint64 {
-	var buf [clientCookie + 8 + 16]byte
-	n := copy(buf[:], head)
-	if client.Is4() {
-		addr := client.As4()
-		n += copy(buf[n:], addr[:])
-	} else {
-		addr := client.As16()
-		n += copy(buf[n:], addr[:])
-	}
-	return sipHash(key, buf[:n])
+	data := append(append(make([]byte, 0, clientCookie+8+16), head...), client.AsSlice()...)
+	return siphash.Hash(binary.LittleEndian.Uint64(key[:]), binary.LittleEndian.Uint64(key[8:]), data)
 }

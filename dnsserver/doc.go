@@ -3,7 +3,7 @@
 // It answers from the zones that were last set, which readers load without a lock. Other questions are refused unless there is a
 // [Config.Fallback]. It never recurses.
 //
-// responder.go decides the answer. UDP uses one socket per processor and batches with recvmmsg and sendmmsg (udp.go, socket.go;
+// responder.go decides the answer. UDP uses one socket per processor and batches with recvmmsg and sendmmsg (udp.go;
 // unsafe code is confined to mmsg.go). TCP uses one goroutine per connection (tcp.go). Slow work (transfers, online signing, the
 // fallback) runs in a bounded number of goroutines. Plain look-ups do not allocate.
 //

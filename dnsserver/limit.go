@@ -61,68 +61,50 @@ func newLimiter(perSecond int) *limiter {
 	return &limiter{seed: maphash.MakeSeed(), limit: uint64(min(perSecond, countMax-1))}
 }
 
-// account counts responses of one kind to one source in one second, with a single lookup and a single write of the table entry.
-type account struct {
-	entry *atomic.Uint64
-	// head is the entry without its count. before is the count when the account was opened, and more the count since.
-	head, before, more uint64
-}
-
-// open returns the account for a second, which may come from any clock that moves forward.
-func (l *limiter) open(b bucket, k kind, second uint32) account {
-	// Kinds differ in the line and in the tag.
-	hash := uint64(b) ^ uint64(k)*0x9e3779b97f4a7c15
-	line := &l.table[hash%lines]
+// permit counts a response and decides whether to send it. The second may come from any clock that moves forward.
+func (l *limiter) permit(source netip.Addr, k kind, second uint32) permit {
+	if l == nil {
+		return permitAnswer
+	}
+	key := source.As16()
+	if source.Is4() {
+		clear(key[12+network4/8:])
+	} else {
+		clear(key[network6/8:])
+	}
+	key[len(key)-1] = byte(k)
+	hash := maphash.Bytes(l.seed, key[:])
 	// The tag is never zero, so that an unused entry does not match.
-	tag := hash>>tagShift | 1
-	a := account{head: tag<<tagShift | uint64(second&secondMask)<<countBits}
-	lowest := uint64(1<<64 - 1)
-	for i := range line {
-		entry := &line[i]
-		word := entry.Load()
-		if word>>tagShift == tag {
-			a.entry, a.before = entry, a.counted(word)
-			return a
-		}
-		// Entries of other seconds are evicted first.
-		weight := word & countMax
-		if (word^a.head)>>countBits&secondMask != 0 {
-			weight = 0
-		}
-		if weight < lowest {
-			lowest, a.entry = weight, entry
-		}
-	}
-	return a
-}
-
-// counted returns an entry's count if it belongs to this account, and otherwise 0.
-func (a *account) counted(word uint64) uint64 {
-	if word>>countBits == a.head>>countBits {
-		return word & countMax
-	}
-	return 0
-}
-
-// charge counts a response and decides whether to send it.
-func (l *limiter) charge(a *account) permit {
-	a.more++
-	n := min(a.before+a.more, countMax)
-	switch over := n - l.limit; {
+	head := (hash>>tagShift|1)<<tagShift | uint64(second&secondMask)<<countBits
+	entry, n := l.find(hash, head)
+	n = min(n+1, countMax)
+	entry.Store(head | n)
+	switch {
 	case n <= l.limit:
 		return permitAnswer
-	case over%slip == 0 && n < countMax:
+	case (n-l.limit)%slip == 0 && n < countMax:
 		return permitSlip
 	}
 	return permitNone
 }
 
-// close adds an open account's count to its entry, on top of what other readers have added meanwhile.
-func (a *account) close() {
-	if a.entry != nil {
-		a.entry.Store(a.head | min(a.counted(a.entry.Load())+a.more, countMax))
-		a.entry = nil
+// find returns the entry with head's tag and its count in head's second, or else the entry to evict.
+func (l *limiter) find(hash, head uint64) (entry *atomic.Uint64, count uint64) {
+	line, lowest := &l.table[hash%lines], uint64(countMax+1)
+	for i := range line {
+		word := line[i].Load()
+		// Entries of other seconds count nothing, and so are evicted first.
+		if count = word & countMax; (word^head)>>countBits&secondMask != 0 {
+			count = 0
+		}
+		if word>>tagShift == head>>tagShift {
+			return &line[i], count
+		}
+		if count < lowest {
+			lowest, entry = count, &line[i]
+		}
 	}
+	return entry, 0
 }
 
 // Prefix lengths by which sources are grouped.
@@ -139,23 +121,4 @@ func networkOf(source netip.Addr) netip.Prefix {
 	}
 	prefix, _ := source.Prefix(size) // The sizes are right for the families.
 	return prefix
-}
-
-// bucket is the hash of a source's network.
-type bucket uint64
-
-func (l *limiter) bucket(source netip.Addr) bucket {
-	if l == nil {
-		return 0
-	}
-	var key [8]byte
-	if source.Is4() {
-		addr := source.As4()
-		copy(key[:network4/8], addr[:])
-		key[7] = 4
-	} else {
-		addr := source.As16()
-		copy(key[:network6/8], addr[:])
-	}
-	return bucket(maphash.Bytes(l.seed, key[:]))
 }

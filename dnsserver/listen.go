@@ -17,15 +17,13 @@ const socketBuffer = 2 << 20
 
 // listener is the sockets of one address: a UDP socket for each reader, among which the kernel spreads clients.
 type listener struct {
-	udp []*socket
+	udp []*net.UDPConn
 	tcp *net.TCPListener
-	// wildcard says that answers must name their source address, since the socket has none.
-	wildcard bool
 }
 
 func (l *listener) close() {
-	for _, socket := range l.udp {
-		socket.close()
+	for _, conn := range l.udp {
+		_ = conn.Close()
 	}
 	_ = l.tcp.Close()
 }
@@ -54,7 +52,7 @@ func open(ctx context.Context, addr netip.AddrPort, readers int) (*listener, err
 		if err != nil {
 			return nil, err
 		}
-		l := &listener{tcp: tcp.(*net.TCPListener), wildcard: addr.Addr().IsUnspecified()}
+		l := &listener{tcp: tcp.(*net.TCPListener)}
 		port := uint16(tcp.Addr().(*net.TCPAddr).Port)
 		if err = l.openUDP(ctx, netip.AddrPortFrom(addr.Addr(), port), readers); err == nil {
 			return l, nil
@@ -77,7 +75,7 @@ func network(protocol string, addr netip.Addr) string {
 
 func (l *listener) openUDP(ctx context.Context, addr netip.AddrPort, readers int) error {
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
-		if e := raw.Control(func(fd uintptr) { err = tune(int(fd), readers > 1, l.wildcard) }); e != nil {
+		if e := raw.Control(func(fd uintptr) { err = tune(int(fd), readers > 1, addr.Addr().IsUnspecified()) }); e != nil {
 			return e
 		}
 		return err
@@ -87,16 +85,12 @@ func (l *listener) openUDP(ctx context.Context, addr netip.AddrPort, readers int
 		if err != nil {
 			return err
 		}
-		socket, err := newSocket(conn.(*net.UDPConn))
-		if err != nil {
-			return err
-		}
-		l.udp = append(l.udp, socket)
+		l.udp = append(l.udp, conn.(*net.UDPConn))
 	}
 	return nil
 }
 
-// tune sets the options of a UDP socket before it is bound.
+// tune sets the options of a UDP socket before it is bound. Answers of a wildcard socket must name their source address.
 func tune(fd int, shared, wildcard bool) error {
 	if shared {
 		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {

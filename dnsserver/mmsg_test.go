@@ -6,12 +6,10 @@ import (
 	"net/netip"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // openUDP opens a UDP socket on an address, and returns it with its descriptor.
-func openUDP(t *testing.T, network, address string) (*net.UDPConn, int) {
+func openUDP(t *testing.T, network, address string) (*net.UDPConn, uintptr) {
 	t.Helper()
 	conn, err := net.ListenPacket(network, address)
 	if err != nil {
@@ -25,8 +23,8 @@ func openUDP(t *testing.T, network, address string) (*net.UDPConn, int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var descriptor int
-	if err := raw.Control(func(fd uintptr) { descriptor = int(fd) }); err != nil {
+	var descriptor uintptr
+	if err := raw.Control(func(fd uintptr) { descriptor = fd }); err != nil {
 		t.Fatal(err)
 	}
 	return conn.(*net.UDPConn), descriptor
@@ -49,28 +47,26 @@ func TestBatch(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		b := newBatch(false)
-		n, errno := b.read(fd)
-		if errno != 0 || n != len(sent) {
-			t.Fatalf("%s: %d messages, %v", c.name, n, errno)
+		b := newBatch()
+		if !b.read(fd) || b.count != len(sent) {
+			t.Fatalf("%s: %d messages", c.name, b.count)
 		}
 		for i, want := range sent {
-			msg, cut := b.query(i)
+			msg, _, cut := b.query(i)
 			if cut != (len(want) > maxQuery) || !bytes.Equal(msg, want[:min(len(want), maxQuery)]) {
 				t.Errorf("%s: message %d: %q, cut %v", c.name, i, msg, cut)
 			}
-			if from := b.source(i); from.Addr() != to.Addr() || from.Port() != client.LocalAddr().(*net.UDPAddr).AddrPort().Port() {
+			if from := sourceOf(b.peer(i)); from.Addr() != to.Addr() || from.Port() != client.LocalAddr().(*net.UDPAddr).AddrPort().Port() {
 				t.Errorf("%s: message %d from %s", c.name, i, from)
 			}
 		}
 		b.names[1].Port = 0
 		for _, i := range []int{0, 1, 4} {
-			msg, _ := b.query(i)
+			msg, _, _ := b.query(i)
 			b.answer(i, append(append(b.room(), "re: "...), msg...))
 		}
-		r := reader{batch: b, socket: &socket{fd: fd}}
-		if done := r.write(t.Context()); !done || r.tally[statUnsent] != 1 {
-			t.Errorf("%s: %v, %d unsent", c.name, done, r.tally[statUnsent])
+		if done := b.write(fd); !done || b.unsent != 1 {
+			t.Errorf("%s: %v, %d unsent", c.name, done, b.unsent)
 		}
 		buf := make([]byte, 100)
 		for _, want := range []string{"re: one", "re: three"} {
@@ -79,16 +75,15 @@ func TestBatch(t *testing.T) {
 				t.Errorf("%s: %q, %v; want %q", c.name, buf[:n], err, want)
 			}
 		}
-		b.reset(n)
-		if _, errno := b.read(fd); errno != unix.EAGAIN {
-			t.Errorf("%s: an empty socket: %v", c.name, errno)
+		if b.read(fd) {
+			t.Errorf("%s: does not wait for an empty socket", c.name)
 		}
 	}
 }
 
 // TestFullBatch: as many answers of the largest size as there are places.
 func TestFullBatch(t *testing.T) {
-	b := newBatch(true)
+	b := newBatch()
 	for i := range batchSize {
 		b.answer(i, append(b.room(), make([]byte, cap(b.room()))...))
 	}

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/miekg/dns"
+
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -27,49 +29,37 @@ const (
 type responder struct {
 	s   *Server
 	tcp bool
-	// set, unix and secrets are fixed for a batch. client sent its latest query.
+	// set, unix and secrets are fixed for a batch.
 	set     *zone.Set
 	unix    uint32
 	secrets secrets
-	client  client
-	// trusted is true if the query's source is verified or in a known network.
-	trusted bool
-	query   *zone.Query
-	reply   zone.Reply
+	// from sent the query. It is known if its network is, and trusted if it is known or verified.
+	from           netip.Addr
+	known, trusted bool
+	query          zone.Query
+	reply          zone.Reply
 	// options backs reply.Options.
 	options [128]byte
-	tally   tally
-}
-
-// client caches the state of a source, so that consecutive queries from it need only one lookup.
-type client struct {
-	addr  netip.Addr
-	known bool
-	// bucket is where the limiter counts its answers, accounts the counts of the batch.
-	bucket   bucket
-	accounts [kindSlow + 1]account
+	tally   Stats
 }
 
 // refresh loads the current zones, time and cookie secrets.
 func (r *responder) refresh(now time.Time) {
-	r.set, r.unix, r.client.addr = r.s.set.Load(), uint32(now.Unix()), netip.Addr{}
+	r.set, r.unix = r.s.set.Load(), uint32(now.Unix())
 	if r.s.cfg.Cookies != nil {
 		r.secrets = r.s.cfg.Cookies()
 	}
 }
 
-// respond appends the answer to a parsed message to dst, or returns the slow step that it needs. A truncated message is malformed.
-func (r *responder) respond(dst []byte, query *zone.Query, verdict zone.Verdict, cut bool, from netip.Addr) ([]byte, step) {
-	r.tally[statQueries]++
-	r.query = query
+// respond appends the answer to a message to dst, or returns the slow step that it needs. A truncated message is malformed.
+func (r *responder) respond(dst, msg []byte, cut bool, from netip.Addr) ([]byte, step) {
+	r.tally.Queries++
+	verdict := zone.Parse(msg, &r.query)
 	if verdict == zone.Drop {
-		r.tally[statIgnored]++
+		r.tally.Ignored++
 		return dst, stepDone
 	}
-	if from != r.client.addr {
-		r.closeAccounts()
-		r.client.addr, r.client.known, r.client.bucket = from, r.s.known(from), r.s.limiter.bucket(from)
-	}
+	r.from, r.known = from, r.s.known(from)
 	genuine := r.prepareReply()
 	switch {
 	case cut:
@@ -77,23 +67,23 @@ func (r *responder) respond(dst []byte, query *zone.Query, verdict zone.Verdict,
 	case verdict == zone.Fail:
 		return r.fail(dst, r.failure(genuine)), stepDone
 	case r.set == nil:
-		return r.explain(dst, zone.ServerFailure, errorNotReady), stepDone
+		return r.explain(dst, zone.ServerFailure, dns.ExtendedErrorCodeNotReady), stepDone
 	case verdict == zone.Special:
 		return r.special(dst)
 	}
 	start := len(dst)
-	dst, outcome := r.set.Answer(dst, r.query, &r.reply)
+	dst, outcome := r.set.Answer(dst, &r.query, &r.reply)
 	k := kindPositive
 	switch outcome {
 	case zone.Positive:
-		r.tally[statPositive]++
+		r.tally.Positive++
 	case zone.Truncated:
-		r.tally[statTruncated]++
+		r.tally.Truncated++
 	case zone.NoData:
-		r.tally[statNoData]++
+		r.tally.NoData++
 		k = kindNoData
 	case zone.NoName:
-		r.tally[statNameError]++
+		r.tally.NameError++
 		k = kindNameError
 	case zone.Sign:
 		return r.online(dst)
@@ -103,43 +93,24 @@ func (r *responder) respond(dst []byte, query *zone.Query, verdict zone.Verdict,
 	return r.limit(dst, start, k), stepDone
 }
 
-// permit counts an answer to the source of the query.
-func (r *responder) permit(k kind) permit {
-	if r.s.limiter == nil {
-		return permitAnswer
-	}
-	a := &r.client.accounts[k]
-	if a.entry == nil {
-		*a = r.s.limiter.open(r.client.bucket, k, r.unix)
-	}
-	return r.s.limiter.charge(a)
-}
-
-// closeAccounts reports all answers so far to the rate limiter.
-func (r *responder) closeAccounts() {
-	for i := range r.client.accounts {
-		r.client.accounts[i].close()
-	}
-}
-
 // prepareReply decides whether the source is trusted, and sets the answer's size limit and options. It reports whether the query has a
 // valid server cookie.
 func (r *responder) prepareReply() (genuine bool) {
 	options := r.options[:0]
 	if cookie := r.query.Cookie(); cookie != nil && r.hasCookies() {
 		var fresh bool
-		genuine, fresh = r.secrets.check(cookie, r.client.addr, r.unix)
+		genuine, fresh = r.secrets.check(cookie, r.from, r.unix)
 		options = appendOption(options, zone.OptionCookie, clientCookie+serverCookie)
 		if fresh {
 			options = append(options, cookie...)
 		} else {
-			options = r.secrets.appendCookie(options, cookie, r.client.addr, r.unix)
+			options = r.secrets.appendCookie(options, cookie, r.from, r.unix)
 		}
 	}
 	if genuine {
-		r.tally[statCookies]++
+		r.tally.Cookies++
 	}
-	r.trusted = r.tcp || genuine || r.client.known
+	r.trusted = r.tcp || genuine || r.known
 	switch {
 	case r.tcp:
 		r.reply.Max = zone.MaxMessage
@@ -181,7 +152,7 @@ func (r *responder) failure(genuine bool) zone.Rcode {
 // foreign handles a name outside all zones.
 func (r *responder) foreign(dst []byte) ([]byte, step) {
 	if r.s.cfg.Fallback == nil {
-		return r.explain(dst, zone.Refused, errorNotAuthoritative), stepDone
+		return r.explain(dst, zone.Refused, dns.ExtendedErrorCodeNotAuthoritative), stepDone
 	}
 	return r.slow(dst, stepFallback)
 }
@@ -194,7 +165,7 @@ func (r *responder) special(dst []byte) ([]byte, step) {
 	case r.query.Opcode() == zone.OpcodeNotify:
 		return r.fail(dst, zone.NotImplemented), stepDone
 	}
-	return r.explain(dst, zone.Refused, errorProhibited), stepDone
+	return r.explain(dst, zone.Refused, dns.ExtendedErrorCodeProhibited), stepDone
 }
 
 // online handles a query that needs signing. That is expensive, so unknown sources are rate limited even if they are verified.
@@ -202,8 +173,8 @@ func (r *responder) online(dst []byte) ([]byte, step) {
 	if r.s.cfg.Online == nil {
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
-	if r.trusted && !r.client.known && r.permit(kindSlow) != permitAnswer {
-		r.tally[statLimited]++
+	if r.trusted && !r.known && r.s.limiter.permit(r.from, kindSlow, r.unix) != permitAnswer {
+		r.tally.Limited++
 		return r.fail(dst, zone.ServerFailure), stepDone
 	}
 	return r.slow(dst, stepOnline)
@@ -211,16 +182,10 @@ func (r *responder) online(dst []byte) ([]byte, step) {
 
 // slow applies the rate limit before an expensive step.
 func (r *responder) slow(dst []byte, next step) ([]byte, step) {
-	if !r.trusted {
-		switch r.permit(kindSlow) {
-		case permitNone:
-			r.tally[statLimited]++
-			return dst, stepDone
-		case permitSlip:
-			return r.slip(dst), stepDone
-		}
+	if dst, limited := r.limited(dst, kindSlow); limited {
+		return dst, stepDone
 	}
-	r.tally[statDeferred]++
+	r.tally.Deferred++
 	return dst, next
 }
 
@@ -233,9 +198,9 @@ func (r *responder) explain(dst []byte, code zone.Rcode, extended uint16) []byte
 // fail answers with a code alone.
 func (r *responder) fail(dst []byte, code zone.Rcode) []byte {
 	if code == zone.Refused {
-		r.tally[statRefused]++
+		r.tally.Refused++
 	} else {
-		r.tally[statFailed]++
+		r.tally.Failed++
 	}
 	start := len(dst)
 	return r.limit(r.query.Refuse(dst, code, &r.reply), start, kindError)
@@ -243,27 +208,36 @@ func (r *responder) fail(dst []byte, code zone.Rcode) []byte {
 
 // limit drops or truncates the answer at dst[start:] if its source exceeds the rate limit.
 func (r *responder) limit(dst []byte, start int, k kind) []byte {
-	if r.trusted {
-		return dst
-	}
-	switch r.permit(k) {
-	case permitNone:
-		r.tally[statLimited]++
-		return dst[:start]
-	case permitSlip:
-		return r.slip(dst[:start])
+	if instead, limited := r.limited(dst[:start], k); limited {
+		return instead
 	}
 	return dst
 }
 
-// slip makes a genuine client retry in a way that cannot be spoofed: with a server cookie (RFC 7873 section 5.2.3), or over TCP.
-func (r *responder) slip(dst []byte) []byte {
-	r.tally[statSlipped]++
-	if r.query.Cookie() != nil && r.hasCookies() {
-		return r.query.Refuse(dst, zone.BadCookie, &r.reply)
+// limited counts an answer and reports whether it exceeds the rate limit. If so, it may append one that makes a genuine client retry in
+// a way that cannot be spoofed: with a server cookie (RFC 7873 section 5.2.3), or over TCP.
+func (r *responder) limited(dst []byte, k kind) ([]byte, bool) {
+	if r.trusted {
+		return dst, false
 	}
+	switch r.s.limiter.permit(r.from, k, r.unix) {
+	case permitAnswer:
+		return dst, false
+	case permitNone:
+		r.tally.Limited++
+		return dst, true
+	}
+	r.tally.Slipped++
+	if r.query.Cookie() != nil && r.hasCookies() {
+		return r.query.Refuse(dst, zone.BadCookie, &r.reply), true
+	}
+	return truncated(dst, &r.query, &r.reply), true
+}
+
+// truncated appends an answer of nothing but TC.
+func truncated(dst []byte, q *zone.Query, reply *zone.Reply) []byte {
 	start := len(dst)
-	dst = r.query.Refuse(dst, zone.Success, &r.reply)
+	dst = q.Refuse(dst, zone.Success, reply)
 	dst[start+2] |= flagTC
 	return dst
 }

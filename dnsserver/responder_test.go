@@ -55,8 +55,7 @@ func strict(t testing.TB, limit int) *Server {
 // respondTo returns the answer to one message.
 func respondTo(r *responder, msg []byte, from netip.Addr) []byte {
 	r.refresh(time.Unix(1_700_000_000, 0))
-	var q zone.Query
-	answer, _ := r.respond(make([]byte, 0, zone.MaxUDP), &q, zone.Parse(msg, &q), false, from)
+	answer, _ := r.respond(make([]byte, 0, zone.MaxUDP), msg, false, from)
 	return answer
 }
 
@@ -152,9 +151,8 @@ func TestRespondAllocatesNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var q zone.Query
 			if n := testing.AllocsPerRun(100, func() {
-				answer, next := r.respond(out, &q, zone.Parse(msg, &q), false, from)
+				answer, next := r.respond(out, msg, false, from)
 				if len(answer) == 0 || next != stepDone {
 					t.Fatal("no answer")
 				}
@@ -182,7 +180,7 @@ func TestNotReady(t *testing.T) {
 		if err := got.Unpack(respondTo(&r, msg, netip.MustParseAddr("192.0.2.1"))); err != nil {
 			t.Fatal(err)
 		}
-		if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); got.Rcode != dns.RcodeServerFailure || !ok || e.InfoCode != errorNotReady {
+		if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); got.Rcode != dns.RcodeServerFailure || !ok || e.InfoCode != dns.ExtendedErrorCodeNotReady {
 			t.Errorf("%v", got)
 		}
 	}
@@ -190,20 +188,20 @@ func TestNotReady(t *testing.T) {
 
 // TestReaderHoldsNoZones: a reader that waits keeps no zones alive, whatever it answered last.
 func TestReaderHoldsNoZones(t *testing.T) {
-	r := reader{responder: responder{s: strict(t, 0)}, batch: newBatch(false)}
+	r := reader{responder: responder{s: strict(t, 0)}, batch: newBatch()}
 	m := new(dns.Msg).SetQuestion("h-1.example.test.", dns.TypeA)
 	for i := range 2 {
-		msg, err := m.PackBuffer(r.batch.in[i*stride : (i+1)*stride])
+		msg, err := m.PackBuffer(r.batch.in[i][:])
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.batch.received[i].n = uint32(len(msg))
 		r.batch.names[i].Family = unix.AF_INET
 	}
-	r.batch.received[1].hdr.Flags = unix.MSG_TRUNC
+	r.batch.count, r.batch.received[1].hdr.Flags = 2, unix.MSG_TRUNC
 	zones := weak.Make(r.s.set.Load())
-	r.answer(t.Context(), 2)
-	if r.batch.queued != 2 || r.tally[statPositive] != 1 {
+	r.answer(t.Context())
+	if r.batch.queued != 2 || r.s.Stats().Positive != 1 {
 		t.Errorf("%d answers", r.batch.queued)
 	}
 	r.s.set.Store(nil)
@@ -238,8 +236,7 @@ func TestSigningIsLimited(t *testing.T) {
 		r.refresh(time.Unix(1_700_000_000, 0))
 		signed, failed := 0, 0
 		for range 6 {
-			var q zone.Query
-			answer, next := r.respond(nil, &q, zone.Parse(msg, &q), false, from)
+			answer, next := r.respond(nil, msg, false, from)
 			if next == stepOnline {
 				signed++
 			} else if zone.Rcode(answer[3]&0xf) == zone.ServerFailure {
@@ -277,9 +274,8 @@ func TestSourcesInTurn(t *testing.T) {
 			cookie  []byte
 			trusted bool
 		}{{known, client, true}, {unknown, client, false}, {unknown, cookie, true}, {known, cookie, true}, {unknown, cookie, true}} {
-			var q zone.Query
 			msg := pack(c.cookie)
-			answer, next := r.respond(nil, &q, zone.Parse(msg, &q), false, c.from)
+			answer, next := r.respond(nil, msg, false, c.from)
 			whole := len(answer) > 12 && answer[7] == 1
 			if next != stepDone || r.trusted != c.trusted || whole != (c.trusted || round < limit) {
 				t.Errorf("round %d, query %d from %s: trusted %v, whole %v", round, i, c.from, r.trusted, whole)
@@ -294,7 +290,7 @@ func TestWithOptions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := appendError(nil, errorProhibited)
+	options := appendError(nil, dns.ExtendedErrorCodeProhibited)
 	if got := zone.WithOptions(plain, options); !bytes.Equal(got, plain) {
 		t.Errorf("without OPT: % x", got)
 	}
@@ -307,7 +303,7 @@ func TestWithOptions(t *testing.T) {
 	if err := got.Unpack(zone.WithOptions(msg, options)); err != nil {
 		t.Fatal(err)
 	}
-	if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); !ok || e.InfoCode != errorProhibited {
+	if e, ok := got.IsEdns0().Option[0].(*dns.EDNS0_EDE); !ok || e.InfoCode != dns.ExtendedErrorCodeProhibited {
 		t.Errorf("%v", got)
 	}
 }

@@ -66,14 +66,16 @@ type Config struct {
 
 // Server answers DNS queries.
 type Server struct {
-	cfg      Config
-	set      atomic.Pointer[zone.Set]
-	limiter  *limiter
-	ready    chan struct{}
-	addrs    []netip.AddrPort
-	slow     chan struct{}
-	conns    conns
-	counters []counters
+	cfg     Config
+	set     atomic.Pointer[zone.Set]
+	limiter *limiter
+	ready   chan struct{}
+	addrs   []netip.AddrPort
+	slow    chan struct{}
+	conns   conns
+
+	mu    sync.Mutex
+	stats Stats
 }
 
 // New makes a server without zones. It opens nothing; Run does.
@@ -97,7 +99,7 @@ func New(cfg Config) (*Server, error) {
 	setDefault(&cfg.Readers, runtime.GOMAXPROCS(0))
 	s := &Server{
 		cfg: cfg, ready: make(chan struct{}), slow: make(chan struct{}, cfg.MaxFallback),
-		conns: conns{max: cfg.MaxConns, of: map[netip.Prefix]int{}}, counters: make([]counters, 1+len(cfg.Addrs)*cfg.Readers),
+		conns: conns{max: cfg.MaxConns, of: map[netip.Prefix]int{}},
 	}
 	if cfg.Known != nil {
 		s.limiter = newLimiter(cfg.RateLimit)
@@ -128,6 +130,11 @@ func (s *Server) Use(set *zone.Set) { s.set.Store(set) }
 // Current returns the zones being served, or nil before the first Set.
 func (s *Server) Current() *zone.Set { return s.set.Load() }
 
+// sourceOf returns a peer's address as the configuration's functions get it: IPv4 unmapped, and without a zone.
+func sourceOf(peer netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(peer.Addr().Unmap().WithZone(""), peer.Port())
+}
+
 func (s *Server) known(source netip.Addr) bool { return s.cfg.Known == nil || s.cfg.Known(source) }
 
 // Ready is closed when all listeners are open.
@@ -140,34 +147,20 @@ func (s *Server) Addr() netip.AddrPort { return s.addrs[0] }
 func (s *Server) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	listeners, err := s.listen(ctx)
 	if err != nil {
 		return err
 	}
-	failed := make(chan error, len(listeners))
-	next := 1 // TCP connections share the first counters.
 	for _, l := range listeners {
-		for _, socket := range l.udp {
-			c := &s.counters[next]
-			next++
-			group.Go(func() { s.serveUDP(ctx, socket, l.wildcard, c) })
+		defer l.close()
+		for _, conn := range l.udp {
+			r := &reader{responder: responder{s: s}, conn: conn, batch: newBatch()}
+			group.Go(func() { r.run(ctx) })
 		}
-		group.Go(func() { failed <- s.serveTCP(ctx, l.tcp) })
+		group.Go(func() { s.serveTCP(ctx, l.tcp) })
 	}
 	close(s.ready)
 	s.cfg.Logger.Info("dns server listens", "addresses", s.addrs)
-	select {
-	case <-ctx.Done():
-	case err = <-failed:
-	}
-	cancel()
-	for _, l := range listeners {
-		for _, socket := range l.udp {
-			socket.stop() // Its reader closes it.
-		}
-		_ = l.tcp.Close()
-	}
-	return err
+	<-ctx.Done()
+	return nil
 }

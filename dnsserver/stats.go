@@ -1,7 +1,5 @@
 package dnsserver
 
-import "sync/atomic"
-
 // Stats counts what a server did since it was made.
 type Stats struct {
 	// Queries counts all messages received, and TCP those received over TCP.
@@ -24,63 +22,27 @@ type Stats struct {
 	Connections, Rejected uint64
 }
 
-// stat is the index of a counter.
-type stat int
-
-const (
-	statQueries stat = iota
-	statTCP
-	statPositive
-	statNoData
-	statNameError
-	statTruncated
-	statRefused
-	statFailed
-	statIgnored
-	statLimited
-	statSlipped
-	statDeferred
-	statOverflowed
-	statCookies
-	statUnsent
-	statConnections
-	statRejected
-	statCount
-)
-
-// tally counts without synchronisation, for one goroutine.
-type tally [statCount]uint64
-
-// counters accumulate tallies. The padding prevents false sharing, including by adjacent-line prefetch.
-type counters struct {
-	_ [128]byte
-	n [statCount]atomic.Uint64
-	_ [128]byte
+// count adds a tally, which one goroutine keeps without synchronisation, to the server's counters and clears it.
+func (s *Server) count(t *Stats) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sums := s.stats.counters()
+	for i, n := range t.counters() {
+		*sums[i] += *n
+	}
+	*t = Stats{}
 }
 
-// add adds a tally and clears it.
-func (c *counters) add(t *tally) {
-	for i, n := range t {
-		if n != 0 {
-			c.n[i].Add(n)
-			t[i] = 0
-		}
+func (t *Stats) counters() [17]*uint64 {
+	return [...]*uint64{
+		&t.Queries, &t.TCP, &t.Positive, &t.NoData, &t.NameError, &t.Truncated, &t.Refused, &t.Failed, &t.Ignored,
+		&t.Limited, &t.Slipped, &t.Deferred, &t.Overflowed, &t.Cookies, &t.Unsent, &t.Connections, &t.Rejected,
 	}
 }
 
 // Stats returns the counters. It may be called at any time.
 func (s *Server) Stats() Stats {
-	var t tally
-	for i := range s.counters {
-		for j := range t {
-			t[j] += s.counters[i].n[j].Load()
-		}
-	}
-	return Stats{
-		Queries: t[statQueries], TCP: t[statTCP],
-		Positive: t[statPositive], NoData: t[statNoData], NameError: t[statNameError], Truncated: t[statTruncated],
-		Refused: t[statRefused], Failed: t[statFailed], Ignored: t[statIgnored],
-		Limited: t[statLimited], Slipped: t[statSlipped], Deferred: t[statDeferred], Overflowed: t[statOverflowed],
-		Cookies: t[statCookies], Unsent: t[statUnsent], Connections: t[statConnections], Rejected: t[statRejected],
-	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stats
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,30 +24,26 @@ const (
 )
 
 // serveTCP accepts until the listener is closed, and waits for the connections, which end with ctx.
-func (s *Server) serveTCP(ctx context.Context, l *net.TCPListener) error {
+func (s *Server) serveTCP(ctx context.Context, l *net.TCPListener) {
 	var open sync.WaitGroup
 	defer open.Wait()
 	for {
 		conn, err := l.AcceptTCP()
 		switch {
-		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
-			if conn != nil {
-				_ = conn.Close()
-			}
-			return nil
+		case errors.Is(err, net.ErrClosed):
+			return
 		case err != nil:
 			pause(ctx)
 			continue
 		}
-		from := conn.RemoteAddr().(*net.TCPAddr).AddrPort()
-		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		from := sourceOf(conn.RemoteAddr().(*net.TCPAddr).AddrPort())
 		known := s.known(from.Addr())
 		if !s.conns.add(from.Addr(), known) {
-			s.counters[0].n[statRejected].Add(1)
+			s.count(&Stats{Rejected: 1})
 			_ = conn.Close()
 			continue
 		}
-		s.counters[0].n[statConnections].Add(1)
+		s.count(&Stats{Connections: 1})
 		open.Go(func() {
 			defer s.conns.remove(from.Addr(), known)
 			s.serveConn(ctx, conn, from)
@@ -61,10 +58,9 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, from netip.AddrPo
 	defer stop()
 	defer func() { _ = conn.Close() }()
 	st := stream{responder: responder{s: s, tcp: true}, conn: conn, from: from, r: bufio.NewReaderSize(conn, 1024)}
-	defer func() { s.counters[0].add(&st.tally) }()
 	for st.next(ctx) == nil {
-		s.counters[0].add(&st.tally)
 	}
+	_ = st.flush() // The queries before a bad one keep their answers.
 }
 
 // stream is one TCP connection.
@@ -73,8 +69,6 @@ type stream struct {
 	conn net.Conn
 	from netip.AddrPort
 	r    *bufio.Reader
-	// query shadows the responder's reference to it.
-	query zone.Query
 	// in is the query. out holds the unwritten answers, each prefixed by its length.
 	in, out []byte
 }
@@ -93,16 +87,18 @@ func (st *stream) next(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	st.tally[statTCP]++
+	st.tally.TCP++
 	st.refresh(time.Now())
 	start := len(st.out)
-	out, next := st.respond(append(st.out, 0, 0), &st.query, zone.Parse(st.in, &st.query), cut, st.from.Addr())
-	st.closeAccounts()
-	st.out, st.set = out, nil // An idle connection must not keep old zones in memory.
-	if next == stepDone {
-		return st.finish(start)
+	out, next := st.respond(append(st.out, 0, 0), st.in, cut, st.from.Addr())
+	st.set = nil // An idle connection must not keep old zones in memory.
+	st.s.count(&st.tally)
+	if n := len(out) - start - lengthSize; n > 0 {
+		binary.BigEndian.PutUint16(out[start:], uint16(n))
+		st.out = out
+		return nil
 	}
-	if st.out = st.out[:start]; st.flush() != nil {
+	if next == stepDone || st.flush() != nil {
 		return errSilent
 	}
 	switch s := st.s; next {
@@ -141,29 +137,12 @@ func (st *stream) read() (cut bool, err error) {
 	}
 	size := int(binary.BigEndian.Uint16(prefix[:]))
 	n := min(size, maxStreamQuery)
-	if cap(st.in) < n {
-		st.in = make([]byte, n)
-	}
-	st.in = st.in[:n]
+	st.in = slices.Grow(st.in[:0], n)[:n]
 	if _, err := io.ReadFull(st.r, st.in); err != nil {
 		return false, err
 	}
 	_, err = st.r.Discard(size - n)
 	return size > n, err
-}
-
-// finish writes the length of the answer at start; without an answer the connection ends.
-func (st *stream) finish(start int) error {
-	n := len(st.out) - start - lengthSize
-	if n == 0 {
-		st.out = st.out[:start]
-		if err := st.flush(); err != nil {
-			return err
-		}
-		return errSilent
-	}
-	binary.BigEndian.PutUint16(st.out[start:], uint16(n))
-	return nil
 }
 
 // send writes one message.

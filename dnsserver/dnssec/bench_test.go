@@ -8,6 +8,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -25,11 +26,11 @@ func hosts(n int) []zone.Record {
 // BenchmarkSignature is one signature.
 func BenchmarkSignature(b *testing.B) {
 	k := generate(b, testOrigin)
-	owner, _ := zone.AppendName(nil, "web-1."+testOrigin)
+	owner := "web-1." + testOrigin
 	set := rrset{typ: zone.TypeA, ttl: 300, data: [][]byte{{192, 0, 2, 1}}}
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := k.sign(owner, set, validity{1, 2}); err != nil {
+		if _, err := k.sign(k.signDigest, owner, set, validity{1, 2}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -99,7 +100,7 @@ func BenchmarkOnline(b *testing.B) {
 		i := 0
 		query, _ := question("aaaaaaaa."+testOrigin, dns.TypeA, 1232, false).Pack()
 		for b.Loop() {
-			copy(query[headerSize+1:], fmt.Sprintf("%08d", i))
+			copy(query[wire.Header+1:], fmt.Sprintf("%08d", i))
 			o.Answer(b.Context(), set, query, false)
 			i++
 		}

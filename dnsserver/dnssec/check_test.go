@@ -91,7 +91,7 @@ func toRR(t tester, r zone.Record) dns.RR {
 		t.Fatal(err)
 	}
 	wire = binary.BigEndian.AppendUint16(wire, uint16(r.Type))
-	wire = binary.BigEndian.AppendUint16(wire, classIN)
+	wire = binary.BigEndian.AppendUint16(wire, dns.ClassINET)
 	wire = binary.BigEndian.AppendUint32(wire, r.TTL)
 	wire = binary.BigEndian.AppendUint16(wire, uint16(len(r.Data)))
 	rr, end, err := dns.UnpackRR(append(wire, r.Data...), 0)

@@ -2,95 +2,137 @@ package dnssec
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
 // maxChain bounds the aliases that one answer follows.
 const maxChain = 8
 
+// typeNXNAME marks a name that does not exist (RFC 9824 section 9), and errorInvalidType rejects a query for it (RFC 8914).
+const (
+	typeNXNAME       = zone.Type(dns.TypeNXNAME)
+	errorInvalidType = dns.ExtendedErrorCodeInvalidQueryType
+)
+
+// reply is a response under construction.
+type reply struct {
+	*Online
+	q     *zone.Query
+	m     dns.Msg
+	valid validity
+}
+
+// pack returns the answer, with TC and no records where they do not fit.
+func (r *reply) pack(ctx context.Context, set *zone.Set, tcp bool) ([]byte, error) {
+	m := &r.m
+	if err := m.Unpack(r.q.Refuse(nil, zone.Success, &zone.Reply{Max: zone.MaxMessage})); err != nil {
+		return nil, err
+	}
+	m.Extra = nil
+	opt := m.SetEdns0(zone.MaxUDP, true).IsEdns0()
+	opt.SetCo(r.q.Compact())
+	if r.q.Type() == typeNXNAME { // RFC 9824 section 3.4
+		m.Rcode, opt.Option = dns.RcodeFormatError, []dns.EDNS0{&dns.EDNS0_EDE{InfoCode: errorInvalidType}}
+		return m.Pack()
+	}
+	m.Authoritative, m.Compress = true, true
+	if err := r.answer(ctx, set); err != nil {
+		return nil, err
+	}
+	msg, err := m.Pack()
+	if len(msg) > zone.MaxMessage || !tcp && len(msg) > min(r.q.Size(), zone.MaxUDP) {
+		m.Truncated, m.Answer, m.Ns = true, nil, nil
+		return m.Pack()
+	}
+	return msg, err
+}
+
 // lookup is the result of looking up one name.
 type lookup struct {
 	zone *zone.Zone
 	keys onlineKeys
-	// name is in wire form and lower case; at is its offset in the message.
-	name []byte
-	at   int
-	// sets are the name's records. signatures are their stored RRSIGs in a presigned zone.
-	sets       []rrset
-	signatures [][]byte
-	exists     bool
+	// name is in wire form and lower case, owner in presentation form and spelled as it was asked.
+	name  []byte
+	owner string
+	// Only a presigned zone has signatures.
+	signed
+	exists bool
 }
 
-// answer fills in a reply and returns its code.
-func (o *Online) answer(ctx context.Context, set *zone.Set, r *reply) (zone.Rcode, error) {
-	v := onlineValidity(time.Now())
-	name, at := r.q.Name(), headerSize
+// answer fills in the records and the code.
+func (r *reply) answer(ctx context.Context, set *zone.Set) error {
+	typ, name, owner := r.q.Type(), r.q.Name(), r.m.Question[0].Name
 	var first *zone.Zone
-	for chain := 0; ; chain++ {
-		l, err := o.lookup(set, name, at)
+	for range maxChain + 1 {
+		l, err := r.lookup(set, name, owner)
 		if err != nil {
-			return 0, err
+			return err
 		}
-		if chain == 0 {
-			first = l.zone
-		}
-		switch {
+		switch first = cmp.Or(first, l.zone); {
 		case first == nil:
-			return 0, errors.New("no zone has the name")
-		case l.zone != first || chain > maxChain:
-			return zone.Success, nil // The resolver asks the other zone by itself.
+			return errors.New("no zone has the name")
+		case l.zone != first:
+			return nil // The resolver asks the other zone by itself.
 		}
-		typ := r.q.Type()
-		if s := l.find(typ); s != nil {
-			_, err := o.put(ctx, r, l, *s, v)
-			return zone.Success, err
-		}
-		if l.zone.Mode() == zone.Online && l.exists && len(l.sets) > 0 && typ == zone.TypeANY {
-			// RFC 8482 section 4.2
-			s := rrset{typ: zone.TypeHINFO, ttl: l.zone.SOA().TTL, data: [][]byte{[]byte("\x07RFC8482\x00")}}
-			_, err := o.put(ctx, r, l, s, v)
-			return zone.Success, err
-		}
-		if alias := l.find(zone.TypeCNAME); alias != nil && typ != zone.TypeNSEC && typ != zone.TypeRRSIG {
-			if at, err = o.put(ctx, r, l, *alias, v); err != nil {
-				return 0, err
+		found, alias := l.find(typ), l.find(zone.TypeCNAME)
+		switch online := l.zone.Mode() == zone.Online; {
+		case found != nil:
+			return r.put(ctx, &r.m.Answer, l, owner, *found)
+		case online && len(l.sets) > 0 && typ == zone.TypeANY: // RFC 8482 section 4.2
+			return r.put(ctx, &r.m.Answer, l, owner, rrset{zone.TypeHINFO, l.zone.SOA().TTL, [][]byte{wire.Data(&dns.HINFO{Cpu: "RFC8482"})}})
+		case alias != nil && typ != zone.TypeNSEC && typ != zone.TypeRRSIG:
+			if err := r.put(ctx, &r.m.Answer, l, owner, *alias); err != nil {
+				return err
 			}
-			name = alias.data[0]
-			continue
+			name, owner = alias.data[0], textOf(alias.data[0])
+		case online:
+			return r.deny(ctx, l)
+		default:
+			return fmt.Errorf("zone %s is not signed online", l.zone.Origin())
 		}
-		if l.zone.Mode() != zone.Online {
-			return 0, fmt.Errorf("zone %s is not signed online", l.zone.Origin())
-		}
-		return o.deny(ctx, r, l, v)
 	}
+	return nil
 }
 
-func (o *Online) lookup(set *zone.Set, name []byte, at int) (*lookup, error) {
+// textOf returns the presentation form, with escapes, of a valid wire name.
+func textOf(name []byte) string {
+	text, _, _ := dns.UnpackDomainName(name, 0)
+	return text
+}
+
+func (r *reply) lookup(set *zone.Set, name []byte, owner string) (*lookup, error) {
 	// The set is asked for a type that no name has: the outcome says whether the name exists.
-	probe := append(make([]byte, 0, headerSize+maxName+questionTail), 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0)
-	probe = append(append(probe, name...), 0, byte(typeNXNAME), 0, classIN)
+	probe, err := (&dns.Msg{Question: []dns.Question{{Name: owner, Qtype: dns.TypeNXNAME, Qclass: dns.ClassINET}}}).Pack()
 	var q zone.Query
-	if zone.Parse(probe, &q) != zone.Ask {
+	if err != nil || zone.Parse(probe, &q) != zone.Ask {
 		return nil, errors.New("malformed name")
 	}
-	l := &lookup{zone: set.Zone(&q), name: name, at: at}
+	l := &lookup{zone: set.Zone(&q), name: name, owner: owner}
 	if l.zone == nil {
 		return l, nil
 	}
-	origin := l.zone.Origin()
-	if l.zone.Mode() == zone.Online {
-		if l.keys = (*o.keys.Load())[origin]; l.keys.active == nil {
+	// A name that needs escapes is in no zone, although its text may be another's.
+	text := zone.TextName(name)
+	if again, _ := zone.AppendName(nil, text); bytes.Equal(again, name) {
+		l.signed = signedOf(l.zone, text)
+	}
+	if origin := l.zone.Origin(); l.zone.Mode() == zone.Online {
+		if l.keys = (*r.keys.Load())[origin]; l.keys.active == nil {
 			return nil, fmt.Errorf("zone %s has no keys", origin)
 		}
-	}
-	if hasRecords(name) {
-		l.read()
+		l.sets = slices.DeleteFunc(l.sets, func(s rrset) bool { return isKeyType(s.typ) })
+		if len(l.sets) > 0 && text == origin {
+			l.sets = append(l.sets, group(l.keys.records, l.zone.SOA().TTL)...)
+		}
 	}
 	if l.exists = len(l.sets) > 0; !l.exists {
 		_, outcome := set.Answer(nil, &q, &zone.Reply{Max: zone.MaxMessage})
@@ -99,115 +141,76 @@ func (o *Online) lookup(set *zone.Set, name []byte, at int) (*lookup, error) {
 	return l, nil
 }
 
-// hasRecords reports whether a name needs no escapes in text form. Only such names can be in a zone.
-func hasRecords(name []byte) bool {
-	for i := 0; name[i] != 0; i += 1 + int(name[i]) {
-		label := name[i+1 : i+1+int(name[i])]
-		if bytes.IndexFunc(label, func(c rune) bool { return c <= ' ' || c >= 0x7f || c == '.' || c == '\\' || c == '"' }) >= 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// read loads the name's records.
-func (l *lookup) read() {
-	var plain []zone.Record
-	for r := range l.zone.Records(zone.TextName(l.name)) {
-		switch {
-		case r.Type == zone.TypeRRSIG:
-			l.signatures = append(l.signatures, r.Data)
-		case !isKeyType(r.Type) || l.keys.active == nil:
-			plain = append(plain, r)
-		}
-	}
-	if len(plain) > 0 && l.keys.active != nil && len(l.name) == len(l.keys.active.owner) {
-		plain = append(plain, l.keys.records...)
-	}
-	l.sets = group(plain, l.zone.SOA().TTL)
-}
-
 func (l *lookup) find(typ zone.Type) *rrset {
-	for i := range l.sets {
-		if l.sets[i].typ == typ {
-			return &l.sets[i]
-		}
+	if i := slices.IndexFunc(l.sets, func(s rrset) bool { return s.typ == typ }); i >= 0 {
+		return &l.sets[i]
 	}
 	return nil
 }
 
-// put adds a set of the name to the answer, signed, and returns the offset of its first data.
-func (o *Online) put(ctx context.Context, r *reply, l *lookup, set rrset, v validity) (int, error) {
+// put adds a set with its signatures to a section.
+func (r *reply) put(ctx context.Context, section *[]dns.RR, l *lookup, owner string, set rrset) error {
 	var signatures [][]byte
 	keys := []*Key{l.keys.active}
 	switch {
 	case l.keys.active == nil:
-		keys = nil
-		for _, s := range l.signatures {
-			if coveredBy(s) == set.typ {
-				signatures = append(signatures, s)
-			}
-		}
+		keys, signatures = nil, slices.DeleteFunc(slices.Clone(l.signatures), func(s []byte) bool { return coveredBy(s) != set.typ })
 	case isKeyType(set.typ):
 		keys = l.keys.all
 	}
 	for _, k := range keys {
-		s, err := o.sign(ctx, k, l.name, set, v)
+		s, err := r.sign(ctx, k, owner, set, r.valid)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		signatures = append(signatures, s)
 	}
-	return r.add(sectionAnswer, l.at, set, set.ttl, signatures...), nil
+	for _, data := range set.data {
+		*section = append(*section, wire.RR(owner, uint16(set.typ), set.ttl, data))
+	}
+	for _, data := range signatures {
+		*section = append(*section, wire.RR(owner, dns.TypeRRSIG, set.ttl, data))
+	}
+	return nil
 }
 
 // deny adds a negative answer. A nonexistent name is shown as having only the type NXNAME (RFC 9824 section 3.1), which takes one NSEC
 // record and reveals no other name.
-func (o *Online) deny(ctx context.Context, r *reply, l *lookup, v validity) (zone.Rcode, error) {
-	record := l.zone.SOA()
-	soa := rrset{typ: zone.TypeSOA, ttl: record.TTL, data: [][]byte{record.Data}}
-	negative := min(record.TTL, binary.BigEndian.Uint32(record.Data[len(record.Data)-soaMinimum:]))
-	sets := l.sets
+func (r *reply) deny(ctx context.Context, l *lookup) error {
+	m, soa, origin, sets := &r.m, l.zone.SOA(), l.keys.active.owner, l.sets
 	if !l.exists {
 		sets = []rrset{{typ: typeNXNAME}}
 	}
-	proof := nsec(string(successor(l.name, l.keys.active.owner)), sets, negative)
-	proven, err := o.sign(ctx, l.keys.active, l.name, proof, v)
-	if err != nil {
-		return 0, err
-	}
-	switch r.q.Type() {
-	case zone.TypeNSEC:
-		r.add(sectionAnswer, l.at, proof, negative, proven)
-		return zone.Success, nil
-	case zone.TypeRRSIG:
+	proof := nsec(textOf(successor(l.name, origin)), sets, negativeTTL(soa))
+	if typ := r.q.Type(); typ == zone.TypeNSEC || typ == zone.TypeRRSIG {
 		// Only the NSEC signature can be produced for every name.
-		r.add(sectionAnswer, l.at, rrset{typ: zone.TypeRRSIG, data: [][]byte{proven}}, negative)
-		return zone.Success, nil
+		err := r.put(ctx, &m.Answer, l, l.owner, proof)
+		m.Answer = slices.DeleteFunc(m.Answer, func(rr dns.RR) bool { return typ == zone.TypeRRSIG && rr.Header().Rrtype == dns.TypeNSEC })
+		return err
 	}
-	origin := l.at + len(l.name) - len(l.keys.active.owner)
-	signed, err := o.sign(ctx, l.keys.active, l.keys.active.owner, soa, v)
-	if err != nil {
-		return 0, err
-	}
-	r.add(sectionAuthority, origin, soa, negative, signed)
-	r.add(sectionAuthority, l.at, proof, negative, proven)
 	if !l.exists && r.q.Compact() {
-		return zone.NameError, nil
+		m.Rcode = dns.RcodeNameError
 	}
-	return zone.Success, nil
+	start, _ := dns.PrevLabel(l.owner, zone.Labels(origin))
+	if err := r.put(ctx, &m.Ns, l, dns.Fqdn(l.owner[start:]), rrset{zone.TypeSOA, soa.TTL, [][]byte{soa.Data}}); err != nil {
+		return err
+	}
+	for _, rr := range m.Ns {
+		rr.Header().Ttl = proof.ttl // RFC 2308 section 3
+	}
+	return r.put(ctx, &m.Ns, l, l.owner, proof)
 }
 
 // successor returns the next name in canonical order, by prepending a label of one zero octet (RFC 9824 section 3.1). If that is too long,
 // it returns the next name at the same depth (RFC 4471 section 3.1.1), or the origin.
 func successor(name, origin []byte) []byte {
-	if len(name)+2 <= maxName {
+	if len(name)+2 <= wire.MaxName {
 		return append([]byte{1, 0}, name...)
 	}
 	rest := name
 	for len(rest) > len(origin) {
 		label, below := rest[1:1+rest[0]], rest[1+rest[0]:]
-		if len(label) < maxLabel && len(rest) < maxName {
+		if len(label) < wire.MaxLabel && len(rest) < wire.MaxName {
 			next := append([]byte{byte(len(label) + 1)}, label...)
 			return append(append(next, 0), below...)
 		}

@@ -6,13 +6,13 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -24,9 +24,7 @@ const (
 	Flags = 257
 	// PublicSize is the size of a public key, in octets: the point's coordinates (RFC 6605 section 4).
 	PublicSize = 64
-	// digestSHA256 is the digest type of DS records (RFC 4509 section 2.1).
-	digestSHA256 = 2
-	protocol     = 3
+	protocol   = 3
 )
 
 // A marshalled private key is a format octet, the algorithm and the scalar.
@@ -38,11 +36,12 @@ const (
 
 // Key is a key of one zone. It is immutable.
 type Key struct {
-	origin  string
-	owner   []byte
-	public  [PublicSize]byte
-	private *ecdsa.PrivateKey
-	tag     uint16
+	origin string
+	owner  []byte
+	// dnskey and ds are the data of the key's records.
+	dnskey, ds []byte
+	private    *ecdsa.PrivateKey
+	tag        uint16
 }
 
 // Generate creates a key for a zone. Its tag differs from all in taken, because tags identify a zone's keys.
@@ -105,8 +104,11 @@ func assemble(origin string, public []byte, private *ecdsa.PrivateKey) (*Key, er
 		return nil, fmt.Errorf("cannot make a key for zone %q: %w", origin, err)
 	}
 	k := &Key{origin: zone.TextName(owner), owner: owner, private: private}
-	copy(k.public[:], public)
-	k.tag = tagOf(k.data())
+	rr := &dns.DNSKEY{
+		Hdr: dns.RR_Header{Name: k.origin}, Flags: Flags, Protocol: protocol, Algorithm: Algorithm,
+		PublicKey: base64.StdEncoding.EncodeToString(public),
+	}
+	k.tag, k.dnskey, k.ds = rr.KeyTag(), wire.Data(rr), wire.Data(rr.ToDS(dns.SHA256))
 	return k, nil
 }
 
@@ -129,7 +131,7 @@ func (k *Key) Origin() string { return k.origin }
 func (k *Key) Tag() uint16 { return k.tag }
 
 // Public returns the public key as DNSKEY records have it: 64 octets (RFC 6605 section 4).
-func (k *Key) Public() []byte { return slices.Clone(k.public[:]) }
+func (k *Key) Public() []byte { return slices.Clone(k.dnskey[len(k.dnskey)-PublicSize:]) }
 
 // String returns zone and tag, never the key.
 func (k *Key) String() string { return fmt.Sprintf("%s/%d", k.origin, k.tag) }
@@ -137,46 +139,23 @@ func (k *Key) String() string { return fmt.Sprintf("%s/%d", k.origin, k.tag) }
 // GoString keeps the private part out of %#v.
 func (k *Key) GoString() string { return k.String() }
 
-// data returns the DNSKEY's data.
-func (k *Key) data() []byte {
-	return append([]byte{Flags >> 8, Flags & 0xff, protocol, Algorithm}, k.public[:]...)
-}
-
 // DNSKEY returns the key's record, with the zone's TTL.
 func (k *Key) DNSKEY() zone.Record {
-	return zone.Record{Name: k.origin, Type: zone.TypeDNSKEY, Data: k.data()}
+	return zone.Record{Name: k.origin, Type: zone.TypeDNSKEY, Data: slices.Clone(k.dnskey)}
 }
 
 // DS returns the record that the parent zone needs (RFC 4034 section 5), with the parent's TTL.
 func (k *Key) DS() zone.Record {
-	digest := sha256.Sum256(append(slices.Clone(k.owner), k.data()...))
-	data := binary.BigEndian.AppendUint16(nil, k.tag)
-	data = append(data, Algorithm, digestSHA256)
-	return zone.Record{Name: k.origin, Type: zone.TypeDS, Data: append(data, digest[:]...)}
+	return zone.Record{Name: k.origin, Type: zone.TypeDS, Data: slices.Clone(k.ds)}
 }
 
 // DNSKEYText returns the key's record in presentation form.
 func (k *Key) DNSKEYText() string {
 	return fmt.Sprintf("%s IN DNSKEY %d %d %d %s", k.origin, Flags, protocol, Algorithm,
-		base64.StdEncoding.EncodeToString(k.public[:]))
+		base64.StdEncoding.EncodeToString(k.Public()))
 }
 
 // DSText returns the parent's record in presentation form.
 func (k *Key) DSText() string {
-	digest := k.DS().Data[4:]
-	return fmt.Sprintf("%s IN DS %d %d %d %s", k.origin, k.tag, Algorithm, digestSHA256,
-		strings.ToUpper(hex.EncodeToString(digest)))
-}
-
-// tagOf returns the key tag of a DNSKEY's data (RFC 4034 appendix B).
-func tagOf(data []byte) uint16 {
-	var sum uint32
-	for i, octet := range data {
-		if i%2 == 0 {
-			sum += uint32(octet) << 8
-		} else {
-			sum += uint32(octet)
-		}
-	}
-	return uint16(sum + sum>>16)
+	return fmt.Sprintf("%s IN DS %d %d %d %X", k.origin, k.tag, Algorithm, dns.SHA256, k.ds[len(k.ds)-sha256.Size:])
 }

@@ -139,8 +139,8 @@ func FuzzParse(f *testing.F) {
 		if out, err := k.Marshal(); err != nil || !bytes.Equal(out, in) {
 			t.Fatalf("marshalled to %x, %v, want %x", out, err, in)
 		}
-		set := rrset{typ: zone.TypeDNSKEY, ttl: 60, data: [][]byte{k.data()}}
-		if _, err := k.sign(k.owner, set, validity{1, 2}); err != nil {
+		set := rrset{typ: zone.TypeDNSKEY, ttl: 60, data: [][]byte{k.dnskey}}
+		if _, err := k.sign(k.signDigest, k.origin, set, validity{1, 2}); err != nil {
 			t.Fatal(err)
 		}
 	})

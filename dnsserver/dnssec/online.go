@@ -2,11 +2,15 @@ package dnssec
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/miekg/dns"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
@@ -20,7 +24,7 @@ const (
 
 // OnlineConfig of an Online.
 type OnlineConfig struct {
-	// CacheSize bounds the cached signatures, about 150 octets each. Zero means 32768.
+	// CacheSize bounds the cached signatures, about 300 octets each. Zero means 32768.
 	CacheSize int
 	// Workers bounds the signatures that are made at a time; further answers wait. Zero means one per processor.
 	Workers int
@@ -29,8 +33,14 @@ type OnlineConfig struct {
 // Online signs the answers of [zone.Online] zones at query time. It is safe for concurrent use.
 type Online struct {
 	keys    atomic.Pointer[map[string]onlineKeys]
-	cache   cache
+	cache   *lru.Cache[digestOf, []byte]
 	workers chan struct{}
+}
+
+// digestOf is the cache key of a signature.
+type digestOf struct {
+	sum [sha256.Size]byte
+	key *Key
 }
 
 // onlineKeys are the keys of one zone: all of them in order of tag, the one that signs, and their records.
@@ -48,7 +58,8 @@ func NewOnline(cfg OnlineConfig) *Online {
 	if cfg.Workers <= 0 {
 		cfg.Workers = runtime.GOMAXPROCS(0)
 	}
-	o := &Online{cache: cache{size: max(cfg.CacheSize/2, 1)}, workers: make(chan struct{}, cfg.Workers)}
+	cache, _ := lru.New[digestOf, []byte](cfg.CacheSize) // The size is positive.
+	o := &Online{cache: cache, workers: make(chan struct{}, cfg.Workers)}
 	o.keys.Store(&map[string]onlineKeys{})
 	return o
 }
@@ -77,11 +88,7 @@ func (o *Online) SetKeys(keys []KeyState) error {
 // KeyRecords returns the DNSKEY, CDS and CDNSKEY records for a zone's keys. Add them to the origin of an online-signed zone, so
 // that queries without DO find them. A [Signer] adds them itself.
 func KeyRecords(origin string, keys []KeyState) []zone.Record {
-	owner, err := zone.AppendName(nil, origin)
-	if err != nil {
-		return nil
-	}
-	origin = zone.TextName(owner)
+	origin = dns.CanonicalName(origin)
 	return keyRecords(slices.DeleteFunc(slices.Clone(keys), func(k KeyState) bool { return k.Key.origin != origin }))
 }
 
@@ -93,18 +100,15 @@ func (o *Online) Answer(ctx context.Context, set *zone.Set, query []byte, tcp bo
 	if zone.Parse(query, &q) != zone.Ask {
 		return nil
 	}
-	if q.Type() == typeNXNAME {
-		return invalidType(&q, query) // RFC 9824 section 3.4
-	}
-	b := newReply(&q, query, tcp)
-	code, err := o.answer(ctx, set, b)
+	r := &reply{Online: o, q: &q, valid: onlineValidity(time.Now())}
+	msg, err := r.pack(ctx, set, tcp)
 	switch {
 	case ctx.Err() != nil:
 		return nil
 	case err != nil:
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
-	return b.finish(code)
+	return msg
 }
 
 // onlineValidity returns the validity period of signatures made now.
@@ -114,23 +118,22 @@ func onlineValidity(now time.Time) validity {
 }
 
 // sign returns the data of the set's RRSIG, from the cache if possible.
-func (o *Online) sign(ctx context.Context, k *Key, owner []byte, set rrset, v validity) ([]byte, error) {
-	data := k.appendPrefix(make([]byte, 0, rrsigSigner+len(k.owner)+PublicSize), owner, set, v)
-	d := digestOf{sum: digest(data, owner, set), key: k}
-	made, ok := o.cache.get(d)
-	if !ok {
+func (o *Online) sign(ctx context.Context, k *Key, owner string, set rrset, v validity) ([]byte, error) {
+	return k.sign(func(digest []byte) ([]byte, error) {
+		d := digestOf{sum: [sha256.Size]byte(digest), key: k}
+		if made, ok := o.cache.Get(d); ok {
+			return made, nil
+		}
 		select {
 		case o.workers <- struct{}{}:
+			defer func() { <-o.workers }()
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		var err error
-		made, err = k.signDigest(d.sum)
-		<-o.workers
-		if err != nil {
-			return nil, err
+		made, err := k.signDigest(digest)
+		if err == nil {
+			o.cache.Add(d, made)
 		}
-		o.cache.put(d, made)
-	}
-	return append(data, made[:]...), nil
+		return made, err
+	}, owner, set, v)
 }

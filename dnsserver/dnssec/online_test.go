@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -54,7 +55,7 @@ func question(name string, typ uint16, size uint16, compact bool) *dns.Msg {
 	m := new(dns.Msg).SetQuestion(name, typ)
 	m.SetEdns0(size, true)
 	if compact {
-		m.IsEdns0().Hdr.Ttl |= flagCO << 8
+		m.IsEdns0().SetCo()
 	}
 	return m
 }
@@ -210,7 +211,7 @@ func TestOnlineCompactAnswers(t *testing.T) {
 	set, o := onlineZones(t, KeyState{k, Active})
 	for name, want := range map[string]int{"nowhere.": dns.RcodeNameError, "lost.": dns.RcodeNameError, "b.c.": 0, "web-1.": 0} {
 		a := ask(t, o, set, question(name+testOrigin, dns.TypeMX, 1232, true), false, k)
-		if a.Rcode != want || a.IsEdns0().Hdr.Ttl&(flagCO<<8) == 0 {
+		if a.Rcode != want || !a.IsEdns0().Co() {
 			t.Errorf("%s: %s, flags %x", name, dns.RcodeToString[a.Rcode], a.IsEdns0().Hdr.Ttl)
 		}
 	}
@@ -274,7 +275,7 @@ func TestOnlineTime(t *testing.T) {
 			ask(t, o, set, question(fmt.Sprintf("n%d.%s", i, testOrigin), dns.TypeA, 1232, false), false, k)
 			time.Sleep(37 * time.Minute)
 		}
-		if n := len(o.cache.young) + len(o.cache.old); n > 64 {
+		if n := o.cache.Len(); n > 64 {
 			t.Errorf("%d signatures remembered", n)
 		}
 		last := ask(t, o, set, question("web-1."+testOrigin, dns.TypeA, 1232, false), false, k)
@@ -312,18 +313,18 @@ func TestSuccessor(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := slices.Clone(origin)
 		for range rapid.IntRange(0, 8).Draw(t, "labels") {
-			label := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 1, 'a', 'z', '@', 'Z' + 1, 0xff}), 1, maxLabel).Draw(t, "label")
-			if len(name)+1+len(label) > maxName {
+			label := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 1, 'a', 'z', '@', 'Z' + 1, 0xff}), 1, wire.MaxLabel).Draw(t, "label")
+			if len(name)+1+len(label) > wire.MaxName {
 				break
 			}
 			name = append(append([]byte{byte(len(label))}, label...), name...)
 		}
 		next := successor(name, origin)
 		end := string(next) == string(origin)
-		if len(next) > maxName || !end && wireCompare(name, next) >= 0 || !within(next, origin) {
+		if len(next) > wire.MaxName || !end && wireCompare(name, next) >= 0 || !dns.IsSubDomain(textOf(origin), textOf(next)) {
 			t.Fatalf("%q is followed by %q", name, next)
 		}
-		if len(name)+2 <= maxName && string(next) != "\x01\x00"+string(name) {
+		if len(name)+2 <= wire.MaxName && string(next) != "\x01\x00"+string(name) {
 			t.Fatalf("%q is followed by %q", name, next)
 		}
 	})

@@ -6,10 +6,13 @@ import (
 	"crypto"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"io"
 	"slices"
 
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -44,6 +47,40 @@ func group(records []zone.Record, ttl uint32) []rrset {
 	return sets
 }
 
+// nsec returns an NSEC set that lists the types of sets, plus RRSIG and NSEC. The next name is in presentation form.
+func nsec(next string, sets []rrset, ttl uint32) rrset {
+	types := []uint16{dns.TypeRRSIG, dns.TypeNSEC}
+	for _, s := range sets {
+		types = append(types, uint16(s.typ))
+	}
+	slices.Sort(types)
+	return rrset{typ: zone.TypeNSEC, ttl: ttl, data: [][]byte{wire.Data(&dns.NSEC{NextDomain: next, TypeBitMap: types})}}
+}
+
+// signed is what a zone has for one name: its record sets, and the data of its RRSIG records.
+type signed struct {
+	sets       []rrset
+	signatures [][]byte
+}
+
+func signedOf(z *zone.Zone, name string) (s signed) {
+	var plain []zone.Record
+	for r := range z.Records(name) {
+		if r.Type == zone.TypeRRSIG {
+			s.signatures = append(s.signatures, r.Data)
+		} else {
+			plain = append(plain, r)
+		}
+	}
+	s.sets = group(plain, 0)
+	return s
+}
+
+// negativeTTL returns the TTL of a zone's negative answers, and so of its NSEC records (RFC 9077).
+func negativeTTL(soa zone.Record) uint32 {
+	return min(soa.TTL, binary.BigEndian.Uint32(soa.Data[len(soa.Data)-4:]))
+}
+
 // records returns the set as records of an owner.
 func (a rrset) records(owner string) []zone.Record {
 	records := make([]zone.Record, 0, len(a.data))
@@ -63,63 +100,56 @@ const (
 	rrsigExpiration = 8
 	rrsigInception  = 12
 	rrsigTag        = 16
-	rrsigSigner     = 18
 )
 
-// appendPrefix appends the fields of an RRSIG that precede the signature.
-func (k *Key) appendPrefix(dst, owner []byte, set rrset, v validity) []byte {
-	count := zone.Labels(owner)
-	if owner[0] == 1 && owner[1] == '*' {
-		count-- // RFC 4034 section 3.1.3; zones have no such name, but it can be asked for.
-	}
-	dst = binary.BigEndian.AppendUint16(dst, uint16(set.typ))
-	dst = append(dst, Algorithm, byte(count))
-	dst = binary.BigEndian.AppendUint32(dst, set.ttl)
-	dst = binary.BigEndian.AppendUint32(dst, v.expiration)
-	dst = binary.BigEndian.AppendUint32(dst, v.inception)
-	dst = binary.BigEndian.AppendUint16(dst, k.tag)
-	return append(dst, k.owner...)
+func coveredBy(rrsig []byte) zone.Type { return zone.Type(binary.BigEndian.Uint16(rrsig)) }
+
+func tagIn(rrsig []byte) uint16 { return binary.BigEndian.Uint16(rrsig[rrsigTag:]) }
+
+func validityIn(rrsig []byte) validity {
+	return validity{binary.BigEndian.Uint32(rrsig[rrsigInception:]), binary.BigEndian.Uint32(rrsig[rrsigExpiration:])}
 }
 
-// digest returns what is signed: the RRSIG's prefix and the set in canonical form (RFC 4034 section 3.1.8.1).
-func digest(prefix, owner []byte, set rrset) [sha256.Size]byte {
-	const class = 1
-	msg := append(make([]byte, 0, 512), prefix...)
+// digestSigner is a [crypto.Signer] that gets none of the library's randomness.
+type digestSigner func(digest []byte) (der []byte, err error)
+
+func (digestSigner) Public() crypto.PublicKey { return nil }
+
+func (f digestSigner) Sign(_ io.Reader, digest []byte, _ crypto.SignerOpts) ([]byte, error) {
+	return f(digest)
+}
+
+// signDigest signs deterministically (RFC 6979), so that all servers make the same octets.
+func (k *Key) signDigest(digest []byte) ([]byte, error) {
+	return k.private.Sign(nil, digest, crypto.SHA256)
+}
+
+// sign returns the data of the set's RRSIG. The owner is in presentation form; signer is signDigest, or a cache of it.
+func (k *Key) sign(signer digestSigner, owner string, set rrset, v validity) ([]byte, error) {
+	owner = dns.CanonicalName(owner)
+	if owner[0] == '*' && owner[1] != '.' {
+		owner = `\042` + owner[1:] // The library would take it for a wildcard.
+	}
+	var records []dns.RR
 	for _, data := range set.data {
-		msg = append(msg, owner...)
-		msg = binary.BigEndian.AppendUint16(msg, uint16(set.typ))
-		msg = binary.BigEndian.AppendUint16(msg, class)
-		msg = binary.BigEndian.AppendUint32(msg, set.ttl)
-		msg = binary.BigEndian.AppendUint16(msg, uint16(len(data)))
-		msg = append(msg, data...)
+		records = append(records, wire.RR(owner, uint16(set.typ), set.ttl, data))
 	}
-	return sha256.Sum256(msg)
-}
-
-// sign returns the data of the set's RRSIG. Owner is in wire form and lower case.
-func (k *Key) sign(owner []byte, set rrset, v validity) ([]byte, error) {
-	data := k.appendPrefix(make([]byte, 0, rrsigSigner+len(k.owner)+PublicSize), owner, set, v)
-	signature, err := k.signDigest(digest(data, owner, set))
-	return append(data, signature[:]...), err
-}
-
-// signDigest signs deterministically (RFC 6979), so that all servers make the same octets, and returns r and s as
-// RFC 6605 section 4 has them.
-func (k *Key) signDigest(sum [sha256.Size]byte) (signature [2 * scalarSize]byte, err error) {
-	if k.private == nil {
-		return signature, errors.New("the key has no private part")
-	}
-	der, err := k.private.Sign(nil, sum[:], crypto.SHA256)
+	sig := &dns.RRSIG{Algorithm: Algorithm, Inception: v.inception, Expiration: v.expiration, KeyTag: max(k.tag, 1), SignerName: k.origin}
+	err := sig.Sign(digestSigner(func(digest []byte) ([]byte, error) {
+		if k.tag != 0 {
+			return signer(digest)
+		}
+		// The library refuses this tag, which one key in 65,536 has. So its digest is replaced (RFC 4034 section 3.1.8.1).
+		sig.KeyTag = 0
+		data := wire.Data(sig)
+		for _, rr := range records {
+			data = wire.Append(data, rr)
+		}
+		sum := sha256.Sum256(data)
+		return signer(sum[:])
+	}), records)
 	if err != nil {
-		return signature, fmt.Errorf("cannot sign with key %s: %w", k, err)
+		return nil, fmt.Errorf("cannot sign with key %s: %w", k, err)
 	}
-	// SEQUENCE { INTEGER r, INTEGER s }: each at most 33 octets, so that all lengths are one octet.
-	rest := der[2:]
-	for i := range 2 {
-		n := int(rest[1])
-		integer := bytes.TrimLeft(rest[2:2+n], "\x00")
-		copy(signature[(i+1)*scalarSize-len(integer):], integer)
-		rest = rest[2+n:]
-	}
-	return signature, nil
+	return wire.Data(sig), nil
 }

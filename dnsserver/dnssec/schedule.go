@@ -3,6 +3,8 @@ package dnssec
 import (
 	"hash/fnv"
 	"time"
+
+	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
 // Timing of presigned zones. All servers must use the same signing time, so it is replicated state. If it advances every [Tick], a
@@ -31,11 +33,12 @@ type schedule struct {
 // turn returns the tick, at most the present one, at which the name's signatures were last due.
 func (s schedule) turn(owner string) int64 {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(owner)) // Hashes never fail.
+	name, _ := zone.AppendName(nil, owner) // The names of a zone are valid.
+	_, _ = h.Write(name)                   // Hashes never fail.
 	return s.tick - (s.tick-int64(h.Sum32()%turns))%turns
 }
 
-// of returns the validity of a name's signatures. Owner is in wire form.
+// of returns the validity of a name's signatures.
 func (s schedule) of(owner string) validity { return validityAt(s.turn(owner)) }
 
 // now returns the validity period of signatures that are renewed at every tick.

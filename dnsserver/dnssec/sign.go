@@ -1,11 +1,10 @@
 package dnssec
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -22,7 +21,7 @@ const (
 )
 
 // signAll signs the names in parallel. A long run uses only half of the processors.
-func (r *run) signAll(ctx context.Context, names []*name) ([]zone.Change, error) {
+func (r *run) signAll(ctx context.Context, names []string) ([]zone.Change, error) {
 	changes := make([]zone.Change, len(names))
 	var next, done atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
@@ -36,7 +35,7 @@ func (r *run) signAll(ctx context.Context, names []*name) ([]zone.Change, error)
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				change, err := r.sign(names[i])
+				change, err := r.signName(names[i])
 				if err != nil {
 					return err
 				}
@@ -62,86 +61,53 @@ func workers(names int) int {
 	return min(most, 1+names/perWorker)
 }
 
-// sign makes the change of one name.
-func (r *run) sign(n *name) (zone.Change, error) {
-	owner := zone.TextName(n.wire)
-	change := zone.Change{Name: owner}
-	if len(n.plain) == 0 {
+// signName makes the change of one name.
+func (r *run) signName(name string) (zone.Change, error) {
+	change := zone.Change{Name: name}
+	plain := slices.DeleteFunc(slices.Collect(r.draft.Records(name)), func(r zone.Record) bool { return isDerived(r.Type) })
+	if len(plain) == 0 {
 		return change, nil
 	}
-	had := r.signed(owner)
-	wire, valid := []byte(n.wire), r.schedule.of(n.wire)
-	apex := len(wire) == len(r.origin)
-	for _, set := range append(n.plain, nsec(n.next, n.plain, r.negative)) {
-		v, keys := valid, []*Key{r.active}
+	if name == r.Origin() {
+		plain = append(plain, r.records...)
+	}
+	var had signed
+	if r.former != nil {
+		had = signedOf(r.former, name)
+	}
+	soa := r.draft.SOA()
+	sets := group(plain, soa.TTL)
+	_, next := r.draft.Neighbours(name)
+	for _, set := range append(sets, nsec(next, sets, negativeTTL(soa))) {
+		v, keys := r.schedule.of(name), []*Key{r.active}
 		switch {
-		case apex && set.typ == zone.TypeSOA:
+		case set.typ == zone.TypeSOA:
 			v = r.schedule.now()
-		case apex && isKeyType(set.typ):
+		case isKeyType(set.typ):
 			// A parent ignores CDS records signed before those that it last accepted (RFC 7344 section 6.2).
 			v, keys = r.schedule.now(), r.keys
 		}
 		for _, k := range keys {
-			signature, err := had.reuse(k, wire, set, v)
+			signature, err := had.reuse(k, name, set, v)
 			if err != nil {
 				return change, err
 			}
-			change.Records = append(change.Records, zone.Record{Name: owner, Type: zone.TypeRRSIG, TTL: set.ttl, Data: signature})
+			change.Records = append(change.Records, zone.Record{Name: name, Type: zone.TypeRRSIG, TTL: set.ttl, Data: signature})
 		}
-		// The zone makes these two itself.
-		if !apex || set.typ != zone.TypeSOA && set.typ != zone.TypeNS {
-			change.Records = append(change.Records, set.records(owner)...)
-		}
+		change.Records = append(change.Records, slices.DeleteFunc(set.records(name), r.isZones)...)
 	}
 	return change, nil
 }
 
-// signed holds a name's record sets and RRSIG data in the former version.
-type signed struct {
-	sets       []rrset
-	signatures [][]byte
-}
-
-func (r *run) signed(owner string) (had signed) {
-	if r.former == nil {
-		return had
-	}
-	var plain []zone.Record
-	for record := range r.former.Records(owner) {
-		if record.Type == zone.TypeRRSIG {
-			had.signatures = append(had.signatures, record.Data)
-		} else {
-			plain = append(plain, record)
-		}
-	}
-	had.sets = group(plain, r.soa.TTL)
-	return had
-}
-
-// reuse returns the former signature if the set and all RRSIG fields are unchanged, and signs otherwise. Signing is deterministic, so the
-// result is the same.
-func (had signed) reuse(k *Key, owner []byte, set rrset, v validity) ([]byte, error) {
-	for _, s := range had.sets {
-		if !s.equal(set) {
-			continue
-		}
-		prefix := k.appendPrefix(nil, owner, set, v)
-		for _, signature := range had.signatures {
-			if bytes.HasPrefix(signature, prefix) {
-				return signature, nil
+// reuse returns the former signature if the set, the key's tag and the validity are unchanged, and signs otherwise. Signing is
+// deterministic, so the result is the same.
+func (had signed) reuse(k *Key, owner string, set rrset, v validity) ([]byte, error) {
+	if slices.ContainsFunc(had.sets, set.equal) {
+		for _, s := range had.signatures {
+			if coveredBy(s) == set.typ && tagIn(s) == k.tag && validityIn(s) == v {
+				return s, nil
 			}
 		}
 	}
-	return k.sign(owner, set, v)
-}
-
-func coveredBy(rrsig []byte) zone.Type { return zone.Type(binary.BigEndian.Uint16(rrsig)) }
-
-func tagIn(rrsig []byte) uint16 { return binary.BigEndian.Uint16(rrsig[rrsigTag:]) }
-
-func validityIn(rrsig []byte) validity {
-	return validity{
-		inception:  binary.BigEndian.Uint32(rrsig[rrsigInception:]),
-		expiration: binary.BigEndian.Uint32(rrsig[rrsigExpiration:]),
-	}
+	return k.sign(k.signDigest, owner, set, v)
 }

@@ -31,7 +31,6 @@ type Config struct {
 
 // Signer signs the versions of one zone. It is immutable and safe for concurrent use.
 type Signer struct {
-	origin []byte
 	active *Key
 	keys   []*Key
 	// records are the DNSKEY, CDS and CDNSKEY records.
@@ -50,7 +49,7 @@ func New(cfg Config) (*Signer, error) {
 		return nil, errors.New("cannot sign: no signing time")
 	}
 	s := &Signer{
-		origin: active.owner, active: active, keys: keys, records: keyRecords(cfg.Keys),
+		active: active, keys: keys, records: keyRecords(cfg.Keys),
 		schedule: schedule{tick: tickOf(cfg.Signed)}, progress: cfg.Progress,
 	}
 	if s.progress == nil {
@@ -99,33 +98,27 @@ func (s *Signer) Origin() string { return s.active.origin }
 // The whole zone is signed if base is unsigned, was signed with other keys, or its signing time is [Interval] or more away. Signing
 // stops when ctx ends. A large zone uses half of the processors, leaving the rest to answer queries.
 func (s *Signer) Sign(ctx context.Context, base *zone.Zone, serial uint32, changes []zone.Change) ([]zone.Change, error) {
-	r, err := s.newRun(base, base, serial)
-	if err != nil {
-		return nil, err
+	var due func(name string) bool
+	if tick, ok := s.signedAt(base); !ok {
+		due = always
+	} else if tick != s.schedule.tick {
+		due = func(name string) bool { return schedule{tick}.turn(name) != s.schedule.turn(name) }
 	}
-	if tick, ok := s.signedAt(base); ok {
-		err = r.incremental(tick, changes)
-	} else {
-		err = r.rebuildAll(changes)
-	}
-	return r.finish(ctx, err)
+	return s.sign(ctx, base, base, serial, changes, due)
 }
+
+func always(string) bool { return true }
 
 // SignAll returns the changes that sign an unsigned zone. Pass them to base.With with the zone's serial. Matching signatures of former,
 // which may be nil, are reused.
 func (s *Signer) SignAll(ctx context.Context, base, former *zone.Zone) ([]zone.Change, error) {
-	r, err := s.newRun(base, former, base.Serial())
-	if err != nil {
-		return nil, err
-	}
-	return r.finish(ctx, r.rebuildAll(nil))
+	return s.sign(ctx, base, former, base.Serial(), nil, always)
 }
 
 // hasActiveKey reports whether former contains the active key. If so, its signatures with that key tag were made by that key.
 func (s *Signer) hasActiveKey(former *zone.Zone) bool {
-	own := s.active.data()
 	for r := range former.Records(s.Origin()) {
-		if r.Type == zone.TypeDNSKEY && bytes.Equal(r.Data, own) {
+		if r.Type == zone.TypeDNSKEY && bytes.Equal(r.Data, s.active.dnskey) {
 			return true
 		}
 	}
@@ -138,7 +131,7 @@ func (s *Signer) signedAt(base *zone.Zone) (tick int64, ok bool) {
 	for r := range base.Records(base.Origin()) {
 		switch {
 		case r.Type == zone.TypeDNSKEY:
-			if !slices.ContainsFunc(s.keys, func(k *Key) bool { return bytes.Equal(k.data(), r.Data) }) {
+			if !slices.ContainsFunc(s.keys, func(k *Key) bool { return bytes.Equal(k.dnskey, r.Data) }) {
 				return 0, false
 			}
 			own++

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/miekg/dns"
+
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -13,10 +15,11 @@ import (
 const DefaultJournalSize = 4 << 20
 
 // A delta is the difference between two versions of a zone: the old SOA, the removed records, the new SOA and the added records, in
-// IXFR order and format but uncompressed.
+// IXFR order. size is their octets without compression.
 type delta struct {
 	from, to uint32
-	records  []byte
+	records  []zone.Record
+	size     int
 }
 
 // Journal holds the latest differences of one zone, each from one published version to the next. It is safe for concurrent use.
@@ -49,7 +52,7 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 		d, fits = difference(from, to, names, limit)
 	}
 	if fits && d.from == d.to {
-		if len(d.records) == len(appendRecord(appendRecord(nil, from.SOA()), to.SOA())) {
+		if len(d.records) == 2 {
 			return
 		}
 		fits = false // IXFR cannot express a change within one serial.
@@ -63,10 +66,10 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 		return
 	}
 	j.deltas = append(j.deltas, d)
-	j.size += len(d.records)
+	j.size += d.size
 	drop := 0
 	for ; j.size > limit; drop++ {
-		j.size -= len(j.deltas[drop].records)
+		j.size -= j.deltas[drop].size
 		j.deltas[drop].records = nil
 	}
 	j.deltas = j.deltas[drop:]
@@ -81,7 +84,7 @@ func (j *Journal) between(from, to uint32) (deltas []delta, size int, ok bool) {
 		return nil, 0, false
 	}
 	for i, d := range j.deltas[first:] {
-		size += len(d.records)
+		size += d.size
 		if d.to == to {
 			// The journal clears what it drops, so the caller gets a copy.
 			return slices.Clone(j.deltas[first : first+i+1]), size, true
@@ -98,62 +101,30 @@ func difference(from, to *zone.Zone, names []string, limit int) (delta, bool) {
 	if names == nil {
 		names = owners(from, to)
 	}
-	d := delta{from: from.Serial(), to: to.Serial(), records: appendRecord(nil, from.SOA())}
-	added := appendRecord(nil, to.SOA())
-	compare := func(name string) {
-		before, after := recordsOf(from, name), recordsOf(to, name)
-		for len(before) > 0 || len(after) > 0 {
-			switch order := compareFirst(before, after); {
-			case order < 0:
-				d.records = appendRecord(d.records, before[0])
-				before = before[1:]
-			case order > 0:
-				added = appendRecord(added, after[0])
-				after = after[1:]
-			default:
-				before, after = before[1:], after[1:]
+	d := delta{from: from.Serial(), to: to.Serial(), size: sizeOf(from.SOA()) + sizeOf(to.SOA())}
+	// missing appends the records that others lacks.
+	missing := func(dst, records, others []zone.Record) []zone.Record {
+		for _, r := range records {
+			if _, found := slices.BinarySearchFunc(others, r, compareRecords); !found && r.Type != zone.TypeSOA {
+				dst, d.size = append(dst, r), d.size+sizeOf(r)
 			}
 		}
+		return dst
 	}
-	apex := string(appendName(nil, to.Origin()))
-	compare(to.Origin())
-	seen := map[string]bool{apex: true}
-	var buf []byte
-	for _, name := range names {
-		if buf = appendName(buf[:0], name); seen[string(buf)] {
+	removed, added := []zone.Record{from.SOA()}, []zone.Record{to.SOA()}
+	seen := map[string]bool{}
+	for _, name := range append([]string{to.Origin()}, names...) {
+		if name = dns.CanonicalName(name); seen[name] {
 			continue
 		}
-		seen[string(buf)] = true
-		compare(name)
-		if len(d.records)+len(added) > limit {
+		seen[name] = true
+		before, after := slices.SortedFunc(from.Records(name), compareRecords), slices.SortedFunc(to.Records(name), compareRecords)
+		if removed, added = missing(removed, before, after), missing(added, after, before); d.size > limit {
 			return delta{}, false
 		}
 	}
-	d.records = slices.Concat(d.records, added)
-	return d, len(d.records) <= limit
-}
-
-// recordsOf returns the records of a name, sorted, without the SOA.
-func recordsOf(z *zone.Zone, name string) []zone.Record {
-	var records []zone.Record
-	for r := range z.Records(name) {
-		if r.Type != zone.TypeSOA {
-			records = append(records, r)
-		}
-	}
-	slices.SortFunc(records, compareRecords)
-	return records
-}
-
-// compareFirst compares the first records of two sorted lists, of which one may be empty.
-func compareFirst(a, b []zone.Record) int {
-	switch {
-	case len(a) == 0:
-		return 1
-	case len(b) == 0:
-		return -1
-	}
-	return compareRecords(a[0], b[0])
+	d.records = slices.Concat(removed, added)
+	return d, true
 }
 
 // compareRecords compares records of one name. A different TTL makes a different record, so that the change is transferred.

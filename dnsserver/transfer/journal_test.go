@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
@@ -52,7 +53,9 @@ func TestJournalBound(t *testing.T) {
 			z = next
 			size := 0
 			for i, d := range j.deltas {
-				size += len(d.records)
+				for _, r := range d.records {
+					size += sizeOf(r)
+				}
 				if i > 0 && j.deltas[i-1].to != d.from {
 					rt.Fatalf("%d follows %d", d.from, j.deltas[i-1].to)
 				}
@@ -112,10 +115,8 @@ func TestDifference(t *testing.T) {
 	for _, names := range [][]string{{"host-7.example.test", "NEW.example.test."}, nil} {
 		d, fits := difference(before, after, names, 1000)
 		var types []zone.Type
-		for rest := d.records; len(rest) > 0; {
-			var body []byte
-			_, body, rest = cut(rest)
-			types = append(types, zone.Type(body[0])<<8|zone.Type(body[1]))
+		for _, r := range d.records {
+			types = append(types, r.Type)
 		}
 		if want := []zone.Type{zone.TypeSOA, zone.TypeA, zone.TypeSOA, zone.TypeTXT}; !fits || fmt.Sprint(types) != fmt.Sprint(want) {
 			t.Errorf("%v: types %v, not %v", names, types, want)
@@ -166,7 +167,7 @@ func FuzzRequestSerial(f *testing.F) {
 		if verdict := zone.Parse(msg, &q); verdict == zone.Drop || verdict == zone.Fail {
 			return
 		}
-		if _, ok := requestSerial(msg, len(q.Name())); ok && len(msg) < headerSize+len(q.Name())+questionTail+2+fixed+22 {
+		if _, ok := requestSerial(msg); ok && len(msg) < wire.Header+len(q.Name())+wire.QuestionTail+1+wire.Fixed+22 {
 			t.Fatalf("read a serial from %x", msg)
 		}
 	})

@@ -2,11 +2,9 @@ package transfer
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -14,6 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
@@ -206,24 +207,27 @@ func (s *Server) sendNotify(ctx context.Context, t target, wait time.Duration, s
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // Closing interrupts the read.
-	defer func() {
-		if stop() {
-			_ = conn.Close()
-		}
-	}()
+	closeConn := sync.OnceFunc(func() { _ = conn.Close() })
+	defer closeConn()
+	defer context.AfterFunc(ctx, closeConn)() // Closing interrupts the read.
 	if err := conn.SetDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}
-	msg := notification(zones[z])
-	a := awaited{query: msg}
+	// The SOA names the version (RFC 1996 section 3.7).
+	m := new(dns.Msg).SetNotify(t.origin)
+	m.Compress, m.Answer = true, []dns.RR{toRR(zones[z].SOA())}
+	msg, err := m.Pack()
+	if err != nil {
+		return err
+	}
+	var session *tsig.Session
 	if key := secondaries[i].Key; !key.IsZero() {
-		msg, a.session = tsig.Begin(key, msg, time.Now())
+		msg, session = tsig.Begin(key, msg, time.Now())
 	}
 	if _, err := conn.Write(msg); err != nil {
 		return err
 	}
-	code, err := a.read(conn)
+	code, err := await(conn, m.Id, session)
 	switch {
 	case err != nil || !s.notices.recordCode(t, code):
 	case code == zone.Success:
@@ -234,28 +238,9 @@ func (s *Server) sendNotify(ctx context.Context, t target, wait time.Duration, s
 	return err
 }
 
-// notification makes a NOTIFY (RFC 1996 section 3.7) that names the version.
-func notification(z *zone.Zone) []byte {
-	const authoritative = 0x04
-	msg := make([]byte, headerSize, 512)
-	binary.BigEndian.PutUint16(msg, uint16(rand.Uint32()))
-	msg[2] = zone.OpcodeNotify<<3 | authoritative
-	msg[5], msg[7] = 1, 1
-	msg = appendName(msg, z.Origin())
-	msg = append(msg, 0, byte(zone.TypeSOA), 0, classIN)
-	return appendBody(append(msg, 0xc0, headerSize), z.SOA())
-}
-
-// awaited is an outgoing query that has no answer yet.
-type awaited struct {
-	// query is without its TSIG record.
-	query   []byte
-	session *tsig.Session
-}
-
-// read waits for the response and returns its code. It ignores unrelated or badly signed messages, which anybody could send, but returns
-// the last such error if no valid response arrives.
-func (a awaited) read(conn net.Conn) (zone.Rcode, error) {
+// await waits for the response to a NOTIFY and returns its code. It ignores unrelated or badly signed messages, which anybody could
+// send, but returns the last such error if no valid response arrives. The session is nil if the NOTIFY was not signed.
+func await(conn net.Conn, id uint16, session *tsig.Session) (zone.Rcode, error) {
 	buf := make([]byte, 4096)
 	wrong := errNoAnswer
 	// The bound keeps a flood from occupying the reader.
@@ -267,24 +252,18 @@ func (a awaited) read(conn net.Conn) (zone.Rcode, error) {
 		if err != nil {
 			return 0, err
 		}
-		code, err := a.accept(buf[:n])
-		if err == nil {
-			return code, nil
+		var m dns.Msg
+		if m.Unpack(buf[:min(n, wire.Header)]) != nil || m.Id != id || !m.Response || m.Opcode != dns.OpcodeNotify {
+			wrong = errors.New("the response does not match the NOTIFY")
+			continue
 		}
-		wrong = err
+		if session != nil {
+			if _, err := session.Accept(buf[:n], time.Now()); err != nil {
+				wrong = fmt.Errorf("cannot verify the answer with code %d: %w", m.Rcode, err)
+				continue
+			}
+		}
+		return zone.Rcode(m.Rcode), nil
 	}
 	return 0, wrong
-}
-
-func (a awaited) accept(msg []byte) (zone.Rcode, error) {
-	const response, opcode = 0x80, 0x78
-	if len(msg) < headerSize || [2]byte(msg) != [2]byte(a.query) || msg[2]&response == 0 || msg[2]&opcode != a.query[2]&opcode {
-		return 0, errors.New("the response does not match the NOTIFY")
-	}
-	if a.session != nil {
-		if _, err := a.session.Accept(msg, time.Now()); err != nil {
-			return 0, fmt.Errorf("cannot verify the answer with code %d: %w", msg[3]&0xf, err)
-		}
-	}
-	return zone.Rcode(msg[3] & 0xf), nil
 }

@@ -2,11 +2,15 @@ package transfer
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 	"github.com/provisionr/provisionr/dnsserver/tsig"
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
@@ -97,7 +101,7 @@ func (r *request) refuse(code zone.Rcode, options []byte) error {
 
 // reply sends a single-message answer. One that exceeds the client's UDP limit is truncated, so that it retries over TCP.
 func (r *request) reply(msg []byte) error {
-	if len(msg) < headerSize {
+	if len(msg) < wire.Header {
 		return nil
 	}
 	if len(msg) > r.limit() {
@@ -142,7 +146,7 @@ func (r *request) transfer(ctx context.Context) error {
 	z, incremental := r.zone, r.q.Type() == zone.TypeIXFR
 	var serial uint32
 	switch {
-	case z == nil || string(appendName(nil, z.Origin())) != string(r.q.Name()):
+	case z == nil || zone.Labels(r.q.Name()) != dns.CountLabel(z.Origin()):
 		return r.refuse(zone.NotAuthoritative, nil)
 	case z.Mode() == zone.Online:
 		return r.refuse(zone.Refused, prohibited)
@@ -151,17 +155,17 @@ func (r *request) transfer(ctx context.Context) error {
 	}
 	if incremental {
 		var ok bool
-		if serial, ok = requestSerial(r.query, len(r.q.Name())); !ok {
+		if serial, ok = requestSerial(r.query); !ok {
 			return r.refuse(zone.FormatError, nil)
 		}
 	}
-	w := newWriter(ctx, &r.q, r.query, r.options, r.session, r.send)
 	// RFC 1995 section 2: the SOA alone says that there is nothing new, and over UDP that TCP is to be used.
 	if incremental && (!r.tcp || z.Serial() == serial || newer(serial, z.Serial())) {
-		if err := w.all(appendRecord(nil, z.SOA())); err != nil {
+		msg, err := r.message([]dns.RR{toRR(z.SOA())}, true)
+		if err != nil {
 			return err
 		}
-		return r.reply(w.message())
+		return r.reply(msg)
 	}
 	select {
 	case r.server.slots <- struct{}{}:
@@ -169,15 +173,14 @@ func (r *request) transfer(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	start, kind, err := time.Now(), "AXFR", error(nil)
+	start, kind, records := time.Now(), "AXFR", whole(z)
 	if incremental {
-		kind, err = w.difference(z, r.server.journal(z.Origin()), serial)
-	} else {
-		err = w.zone(z)
+		// The whole zone is sent if the changes are unknown or no shorter.
+		if deltas, size, ok := r.server.journal(z.Origin()).between(serial, z.Serial()); ok && longer(z, size) {
+			kind, records = "IXFR", changes(z, deltas)
+		}
 	}
-	if err == nil {
-		err = w.flush()
-	}
+	n, err := r.stream(ctx, records)
 	log := r.server.cfg.Logger.With("zone", z.Origin(), "secondary", r.from, "key", r.session.Key().Name(), "kind", kind, "serial", z.Serial())
 	if err != nil {
 		log.WarnContext(ctx, "zone transfer broke off", "error", err)
@@ -187,45 +190,49 @@ func (r *request) transfer(ctx context.Context) error {
 	if kind == "IXFR" {
 		level = slog.LevelDebug // There is one each second while machines come and go.
 	}
-	log.Log(ctx, level, "zone transferred", "records", w.records, "octets", w.octets, "messages", w.messages, "duration", time.Since(start))
+	log.Log(ctx, level, "zone transferred", "records", n.records, "octets", n.octets, "messages", n.messages, "duration", time.Since(start))
 	return nil
 }
 
-// zone writes the whole zone (RFC 5936 section 2.2).
-func (w *writer) zone(z *zone.Zone) error {
-	var buf []byte
-	for r := range z.All() {
-		buf = appendRecord(buf[:0], r)
-		if err := w.all(buf); err != nil {
-			return err
-		}
+// requestSerial returns the serial of the SOA in an IXFR query's authority section (RFC 1995 section 3).
+func requestSerial(query []byte) (uint32, bool) {
+	var m dns.Msg
+	if m.Unpack(query) != nil || len(m.Answer) != 0 || len(m.Ns) != 1 {
+		return 0, false
 	}
-	return w.all(appendRecord(buf[:0], z.SOA()))
+	// The library accepts data that ends early. The shortest has two names of one octet and five numbers.
+	soa, ok := m.Ns[0].(*dns.SOA)
+	if !ok || soa.Hdr.Class != dns.ClassINET || soa.Hdr.Rdlength < 2+5*4 {
+		return 0, false
+	}
+	return soa.Serial, true
 }
 
-// difference writes the changes since a serial (RFC 1995 section 4), or the whole zone if they are unknown or no shorter. It returns "IXFR"
-// or "AXFR" accordingly.
-func (w *writer) difference(z *zone.Zone, j *Journal, serial uint32) (string, error) {
-	deltas, size, ok := j.between(serial, z.Serial())
-	if !ok || !longer(z, size) {
-		return "AXFR", w.zone(z)
-	}
-	soa := appendRecord(nil, z.SOA())
-	if err := w.all(soa); err != nil {
-		return "IXFR", err
-	}
-	for _, d := range deltas {
-		if err := w.all(d.records); err != nil {
-			return "IXFR", err
+// whole yields the records of a full transfer (RFC 5936 section 2.2).
+func whole(z *zone.Zone) iter.Seq[zone.Record] {
+	return func(yield func(zone.Record) bool) {
+		for r := range z.All() {
+			if !yield(r) {
+				return
+			}
 		}
+		yield(z.SOA())
 	}
-	return "IXFR", w.all(soa)
+}
+
+// changes yields the records of an incremental transfer (RFC 1995 section 4).
+func changes(z *zone.Zone, deltas []delta) iter.Seq[zone.Record] {
+	records := []zone.Record{z.SOA()}
+	for _, d := range deltas {
+		records = append(records, d.records...)
+	}
+	return slices.Values(append(records, z.SOA()))
 }
 
 // longer reports whether the zone's records have more than size octets.
 func longer(z *zone.Zone, size int) bool {
 	for r := range z.All() {
-		if size -= len(r.Name) + 1 + fixed + len(r.Data); size < 0 {
+		if size -= sizeOf(r); size < 0 {
 			return true
 		}
 	}

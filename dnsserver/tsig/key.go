@@ -1,12 +1,14 @@
 package tsig
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
-	"crypto/sha512"
+	"cmp"
+	"crypto"
 	"fmt"
-	"hash"
 	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 )
 
 // Algorithm is the keyed hash of a key.
@@ -21,13 +23,10 @@ const (
 
 // ParseAlgorithm reads the name of an algorithm, as hmac-sha256; a final dot is optional. Empty means hmac-sha256.
 func ParseAlgorithm(name string) (Algorithm, error) {
-	switch strings.ToLower(strings.TrimSuffix(name, ".")) {
-	case "", "hmac-sha256":
-		return SHA256, nil
-	case "hmac-sha384":
-		return SHA384, nil
-	case "hmac-sha512":
-		return SHA512, nil
+	for a := SHA256; a <= SHA512; a++ {
+		if strings.ToLower(cmp.Or(strings.TrimSuffix(name, "."), SHA256.String())) == a.String() {
+			return a, nil
+		}
 	}
 	return 0, fmt.Errorf("tsig algorithm %q is not one of hmac-sha256, hmac-sha384, hmac-sha512", name)
 }
@@ -45,18 +44,14 @@ func (a Algorithm) String() string {
 	return "none"
 }
 
-// wire returns the name's wire form (RFC 8945 section 6).
-func (a Algorithm) wire() string { return "\x0b" + a.String() + "\x00" }
-
-// size returns the length of the whole MAC in octets.
-func (a Algorithm) size() int {
+func (a Algorithm) hash() crypto.Hash {
 	switch a {
 	case SHA384:
-		return sha512.Size384
+		return crypto.SHA384
 	case SHA512:
-		return sha512.Size
+		return crypto.SHA512
 	}
-	return sha256.Size
+	return crypto.SHA256
 }
 
 // MinSecret is the shortest secret that a key may have, in octets.
@@ -65,9 +60,10 @@ const MinSecret = 16
 // Key is a named secret that two servers share. It is immutable, and it prints as its name and algorithm only. The zero value
 // is no key.
 type Key struct {
-	name      string // in wire form and lower case
-	algorithm Algorithm
-	secret    string
+	// name is in lower case. owner is the same as messages are unpacked: escaped, with final dot.
+	name, owner string
+	algorithm   Algorithm
+	secret      string
 }
 
 // NewKey returns a key. The name must be a domain name, with optional final dot, and the secret at least [MinSecret] octets.
@@ -78,30 +74,23 @@ func NewKey(name string, algorithm Algorithm, secret []byte) (Key, error) {
 	if len(secret) < MinSecret {
 		return Key{}, fmt.Errorf("tsig key %q: its secret has %d octets, fewer than %d", name, len(secret), MinSecret)
 	}
-	var wire []byte
-	for label := range strings.SplitSeq(strings.ToLower(strings.TrimSuffix(name, ".")), ".") {
-		if len(label) == 0 || len(label) > 63 {
-			return Key{}, fmt.Errorf("tsig key %q: a label has %d octets, not 1 to 63", name, len(label))
-		}
-		wire = append(append(wire, byte(len(label))), label...)
+	k := Key{name: strings.ToLower(strings.TrimSuffix(name, ".")), algorithm: algorithm, secret: string(secret)}
+	packed := make([]byte, wire.MaxName)
+	_, err := dns.PackDomainName(strings.ReplaceAll(k.name, `\`, `\\`)+".", packed, 0, nil, false)
+	if err == nil {
+		k.owner, _, err = dns.UnpackDomainName(packed, 0)
 	}
-	if len(wire)+1 > maxName {
-		return Key{}, fmt.Errorf("tsig key %q: longer than %d octets", name, maxName)
+	if err != nil || k.name == "" {
+		return Key{}, fmt.Errorf("tsig key %q: not a name of at most %d octets in labels of 1 to %d", name, wire.MaxName, wire.MaxLabel)
 	}
-	return Key{name: string(append(wire, 0)), algorithm: algorithm, secret: string(secret)}, nil
+	return k, nil
 }
 
 // IsZero reports whether k is the zero Key.
 func (k Key) IsZero() bool { return k.name == "" }
 
 // Name returns the key's name in lower case, without final dot.
-func (k Key) Name() string {
-	var labels []string
-	for i := 0; i < len(k.name) && k.name[i] != 0; i += 1 + int(k.name[i]) {
-		labels = append(labels, k.name[i+1:i+1+int(k.name[i])])
-	}
-	return strings.Join(labels, ".")
-}
+func (k Key) Name() string { return k.name }
 
 // Algorithm returns the key's algorithm.
 func (k Key) Algorithm() Algorithm { return k.algorithm }
@@ -110,15 +99,4 @@ func (k Key) Algorithm() Algorithm { return k.algorithm }
 func (k Key) Format(f fmt.State, _ rune) {
 	// A formatter cannot report an error.
 	_, _ = fmt.Fprintf(f, "%s:%s", k.algorithm, k.Name())
-}
-
-func (k Key) mac() hash.Hash {
-	secret := []byte(k.secret)
-	switch k.algorithm {
-	case SHA384:
-		return hmac.New(sha512.New384, secret)
-	case SHA512:
-		return hmac.New(sha512.New, secret)
-	}
-	return hmac.New(sha256.New, secret)
 }

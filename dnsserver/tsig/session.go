@@ -1,14 +1,24 @@
 package tsig
 
 import (
-	"bytes"
 	"crypto/hmac"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash"
 	"slices"
 	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
+)
+
+// Errors of Verify and Accept.
+var (
+	// ErrUnsigned: the message has no TSIG record.
+	ErrUnsigned = errors.New("the message is not signed")
+	// ErrFormat: the message or its TSIG record is malformed, or the record is not the last one. The answer is FORMERR.
+	ErrFormat = errors.New("the message is malformed")
 )
 
 // Code is a TSIG error (RFC 8945 section 3).
@@ -26,16 +36,8 @@ const (
 // String returns the code's mnemonic.
 func (c Code) String() string {
 	switch c {
-	case OK:
-		return "NOERROR"
-	case BadSignature:
-		return "BADSIG"
-	case BadKey:
-		return "BADKEY"
-	case BadTime:
-		return "BADTIME"
-	case BadTruncation:
-		return "BADTRUNC"
+	case OK, BadSignature, BadKey, BadTime, BadTruncation:
+		return dns.RcodeToString[int(c)]
 	}
 	return fmt.Sprintf("TSIG%d", uint16(c))
 }
@@ -52,27 +54,26 @@ type Session struct {
 	code            Code
 	// time is when the query was signed, in seconds since 1970.
 	time uint64
-	// last is the previous message's MAC. follows is true after the first response.
-	last    []byte
+	// last is the previous message's MAC, in hexadecimal. follows is true after the first response.
+	last    string
 	follows bool
 }
 
 // Verify checks a query's signature against keys. It returns a copy of the query without its TSIG record, and the session for the
 // response. If the session's Code is not OK, the answer must be NOTAUTH. Errors are [ErrUnsigned] and [ErrFormat].
 func Verify(keys []Key, msg []byte, now time.Time) ([]byte, *Session, error) {
-	r, err := parse(msg)
+	stripped, r, err := split(msg)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &Session{name: r.name, algorithm: r.algorithm, time: r.time}
-	stripped := r.strip(msg)
-	i := slices.IndexFunc(keys, func(k Key) bool { return k.name == r.name && k.algorithm.wire() == r.algorithm })
-	if i < 0 || keys[i].IsZero() {
+	s := &Session{name: r.Hdr.Name, algorithm: r.Algorithm, time: r.TimeSigned}
+	i := slices.IndexFunc(keys, func(k Key) bool { return k.owner == r.Hdr.Name && k.algorithm.String()+"." == r.Algorithm })
+	if i < 0 {
 		s.code = BadKey
 		return stripped, s, nil
 	}
 	s.key = keys[i]
-	if s.code, err = s.check(&r, stripped, now); err != nil {
+	if s.code, err = s.check(r, stripped, now); err != nil {
 		return nil, nil, err
 	}
 	return stripped, s, nil
@@ -80,7 +81,7 @@ func Verify(keys []Key, msg []byte, now time.Time) ([]byte, *Session, error) {
 
 // Begin signs a query of ours. It returns the query with its TSIG record, and the session in which to accept the answer.
 func Begin(key Key, msg []byte, now time.Time) ([]byte, *Session) {
-	s := &Session{key: key, name: key.name, algorithm: key.algorithm.wire()}
+	s := &Session{key: key, name: key.owner, algorithm: key.algorithm.String() + "."}
 	return s.Sign(slices.Clone(msg), now), s
 }
 
@@ -92,114 +93,69 @@ func (s *Session) Key() Key { return s.key }
 
 // Overhead returns how many octets Sign adds at most.
 func (s *Session) Overhead() int {
-	return len(s.name) + fixed + len(s.algorithm) + 16 + s.key.algorithm.size() + 6
+	const otherData = 6
+	return dns.Len(&dns.TSIG{Hdr: dns.RR_Header{Name: s.name}, Algorithm: s.algorithm}) + s.key.algorithm.hash().Size() + otherData
 }
 
 // Sign appends the TSIG record to the session's next message. If the query's key or MAC was bad, the record carries the error and
 // no MAC (RFC 8945 section 5.3.2).
 func (s *Session) Sign(msg []byte, now time.Time) []byte {
-	r := record{
-		name: s.name, algorithm: s.algorithm, time: uint64(now.Unix()), fudge: uint16(MaxFudge / time.Second),
-		id: binary.BigEndian.Uint16(msg), code: s.code,
+	r := &dns.TSIG{
+		Hdr: dns.RR_Header{Name: s.name, Rrtype: dns.TypeTSIG, Class: dns.ClassANY}, Algorithm: s.algorithm,
+		TimeSigned: uint64(now.Unix()), Fudge: uint16(MaxFudge / time.Second), OrigId: binary.BigEndian.Uint16(msg), Error: uint16(s.code),
 	}
-	switch s.code {
-	case BadKey, BadSignature:
-		return r.append(msg)
-	case BadTime:
+	if s.code == BadTime {
 		// Sign with the client's time so that it accepts the error, and include ours so that it can compute the skew.
-		r.other = appendTime(nil, r.time)
-		r.time = s.time
+		r.TimeSigned, r.OtherLen, r.OtherData = s.time, 6, fmt.Sprintf("%012x", now.Unix()&(1<<48-1))
 	}
-	r.mac = s.sum(&r, msg)
-	s.last, s.follows = r.mac, s.last != nil
-	return r.append(msg)
+	if r.MAC = s.sum(*r, msg); r.MAC != "" {
+		r.MACSize, s.last, s.follows = uint16(len(r.MAC)/2), r.MAC, s.last != ""
+	}
+	countAdditional(msg, 1)
+	return wire.Append(msg, r)
 }
 
 // Accept verifies the next response to a query signed by [Begin] and returns a copy without its TSIG record.
 func (s *Session) Accept(msg []byte, now time.Time) ([]byte, error) {
-	r, err := parse(msg)
+	stripped, r, err := split(msg)
 	if err != nil {
 		return nil, err
 	}
-	stripped := r.strip(msg)
-	if r.name != s.name || r.algorithm != s.algorithm {
+	if r.Hdr.Name != s.name || r.Algorithm != s.algorithm {
 		return nil, errors.New("the answer is signed with another key")
 	}
-	if len(r.mac) == 0 && r.code != OK {
-		return nil, fmt.Errorf("the other side says %s", r.code)
+	if r.MAC == "" && r.Error != 0 {
+		return nil, fmt.Errorf("the other side says %s", Code(r.Error))
 	}
-	last := s.last
-	code, err := s.check(&r, stripped, now)
-	if err != nil || code != OK || r.code != OK {
-		s.last = last // The right answer may still come.
-	}
-	switch {
+	next := *s // The right answer may still come.
+	switch code, err := next.check(r, stripped, now); {
 	case err != nil:
 		return nil, err
 	case code != OK:
 		return nil, fmt.Errorf("the answer has a bad signature: %s", code)
-	case r.code != OK:
-		return nil, fmt.Errorf("the other side says %s", r.code)
+	case r.Error != 0:
+		return nil, fmt.Errorf("the other side says %s", Code(r.Error))
 	}
-	s.follows = true
+	s.last, s.follows = next.last, true
 	return stripped, nil
 }
 
 // check verifies MAC, time and length, in this order (RFC 8945 section 5.2).
-func (s *Session) check(r *record, stripped []byte, now time.Time) (Code, error) {
-	size := s.key.algorithm.size()
-	if len(r.mac) > size || len(r.mac) < max(10, size/2) {
+func (s *Session) check(r *dns.TSIG, stripped []byte, now time.Time) (Code, error) {
+	size := uint16(s.key.algorithm.hash().Size())
+	if r.MACSize > size || r.MACSize < max(10, size/2) {
 		return 0, ErrFormat
 	}
-	// The MAC covers the id that the message was signed with; forwarders may have changed it.
-	id := bytes.Clone(stripped[:2])
-	binary.BigEndian.PutUint16(stripped, r.id)
-	sum := s.sum(r, stripped)
-	copy(stripped, id)
-	if !hmac.Equal(sum[:len(r.mac)], r.mac) {
+	if sum := s.sum(*r, stripped); sum == "" || !hmac.Equal([]byte(sum[:len(r.MAC)]), []byte(r.MAC)) {
 		return BadSignature, nil
 	}
-	s.last = bytes.Clone(r.mac)
+	s.last = r.MAC
 	// In 48 bits there is no overflow.
-	apart := max(int64(r.time)-now.Unix(), now.Unix()-int64(r.time))
-	if apart > min(int64(r.fudge), int64(MaxFudge/time.Second)) {
+	switch ahead := int64(r.TimeSigned) - now.Unix(); {
+	case max(ahead, -ahead) > min(int64(r.Fudge), int64(MaxFudge/time.Second)):
 		return BadTime, nil
-	}
-	if len(r.mac) < size {
+	case r.MACSize < size:
 		return BadTruncation, nil
 	}
 	return OK, nil
-}
-
-// strip returns a copy of the message without the record.
-func (r *record) strip(msg []byte) []byte {
-	stripped := bytes.Clone(msg[:r.start])
-	binary.BigEndian.PutUint16(stripped[10:], binary.BigEndian.Uint16(stripped[10:])-1)
-	return stripped
-}
-
-// sum returns the MAC of a message without its TSIG record (RFC 8945 section 4.3).
-func (s *Session) sum(r *record, msg []byte) []byte {
-	h := s.key.mac()
-	if s.last != nil {
-		h.Write(binary.BigEndian.AppendUint16(nil, uint16(len(s.last))))
-		h.Write(s.last)
-	}
-	h.Write(msg)
-	if !s.follows {
-		h.Write([]byte(r.name))
-		h.Write([]byte{0, classANY, 0, 0, 0, 0})
-		h.Write([]byte(r.algorithm))
-	}
-	r.sumTimers(h)
-	if !s.follows {
-		h.Write(binary.BigEndian.AppendUint16(nil, uint16(r.code)))
-		h.Write(binary.BigEndian.AppendUint16(nil, uint16(len(r.other))))
-		h.Write(r.other)
-	}
-	return h.Sum(nil)
-}
-
-func (r *record) sumTimers(h hash.Hash) {
-	h.Write(binary.BigEndian.AppendUint16(appendTime(nil, r.time), r.fudge))
 }

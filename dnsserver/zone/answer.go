@@ -27,7 +27,6 @@ const maxChain = 8
 type answer struct {
 	set   *Set
 	q     *Query
-	r     *Reply
 	out   []byte
 	start int
 	// limit bounds len(out), excluding the OPT record.
@@ -42,22 +41,14 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if q.class != classIN {
 		return dst, Foreign
 	}
-	z, size := q.place.zone, int(q.place.size)
-	if s == nil || q.place.set != s {
-		z, size = s.zoneOf(q.Name())
-	}
+	z, size := s.zoneOf(q.Name())
 	if z == nil {
 		return dst, Foreign
 	}
 	if z.mode == Online && q.do {
-		q.place = place{}
 		return dst, Sign
 	}
-	// Assign field by field. A literal would be copied with wider loads than it was stored with, which stalls the processor.
-	var a answer
-	a.set, a.q, a.r = s, q, r
-	a.start, a.owner = len(dst), headerSize
-	a.limit = a.start + r.Max
+	a := answer{set: s, q: q, start: len(dst), owner: headerSize, limit: len(dst) + r.Max}
 	if q.edns {
 		a.limit -= optSize + len(r.Options)
 	}
@@ -66,7 +57,6 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if int(q.end) <= r.Max { // Without the question, owners would point to nothing.
 		outcome, code = a.lookup(z, q.name[:size])
 	}
-	q.place = place{} // Do not keep old zones in memory.
 	switch outcome {
 	case Foreign, Sign:
 		return dst, outcome
@@ -107,18 +97,10 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 	return Positive, Success
 }
 
-// node looks up a name, using the result of ParseAll for the question's own name.
-func (a *answer) node(z *Zone, rel []byte) (node, bool) {
-	if p := &a.q.place; a.owner == headerSize && p.set == a.set && p.set != nil {
-		return p.shard.findFrom(int(p.first), p.hash, rel)
-	}
-	return z.node(rel)
-}
-
 // step answers for one name. For an alias it returns the target, and sets owner to the target's offset.
 func (a *answer) step(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias string) {
 	signed := a.q.do && z.mode == Presigned
-	n, ok := a.node(z, rel)
+	n, ok := z.node(rel)
 	if !ok && z.partial {
 		return Foreign, Success, ""
 	}
@@ -207,11 +189,8 @@ func (a *answer) any(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) 
 
 // allSignatures answers RRSIG with every signature of the name.
 func (a *answer) allSignatures(z *Zone, n node, rel []byte, signed bool) (Outcome, Rcode) {
-	off, sets := n.sets()
 	found := 0
-	for ; sets > 0; sets-- {
-		s := rrset(n[off:])
-		off += s.len()
+	for s := range n.rrsets {
 		if len(a.out)+s.sigSize() > a.limit {
 			return Truncated, Success
 		}

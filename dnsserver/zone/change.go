@@ -2,11 +2,11 @@ package zone
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 )
 
 // Change replaces all records of one name; with no records it removes the name. The origin always keeps its SOA and NS.
@@ -19,97 +19,82 @@ type Change struct {
 // the last wins. It rejects everything that [Build] does, and records whose name differs from their change's.
 func (z *Zone) With(serial uint32, changes []Change) (*Zone, error) {
 	next := *z
-	c := changer{Zone: &next, old: z, encoder: encoder{ttl: z.ttl}, pending: make(map[string]node, len(changes))}
-	if err := c.change(serial, changes); err != nil {
+	if err := next.change(serial, changes); err != nil {
 		return nil, fmt.Errorf("cannot change zone %s: %w", z.Origin(), err)
 	}
 	return &next, nil
 }
 
-// changer derives a zone from another.
+// change applies changes to a copy of a zone, which still shares all memory with the original.
+func (z *Zone) change(serial uint32, changes []Change) error {
+	z.serial = serial
+	z.soa = bytes.Clone(z.soa)
+	binary.BigEndian.PutUint32(z.soa[len(z.soa)-20:], serial)
+	byName := make(map[string][]Record, len(changes)+1)
+	for r := range z.Records(z.Origin()) {
+		if r.Type != TypeSOA && r.Type != TypeNS {
+			byName[""] = append(byName[""], r)
+		}
+	}
+	for _, change := range changes {
+		rel, err := z.relative(change.Name)
+		if err != nil {
+			return err
+		}
+		for _, r := range change.Records {
+			own, err := z.check(r)
+			if err != nil {
+				return err
+			}
+			if own != rel {
+				return fmt.Errorf("record %q: not of the name %q", r.Name, change.Name)
+			}
+		}
+		byName[rel] = slices.Clone(change.Records)
+	}
+	return z.replace(byName)
+}
+
+// replace sets the records of the origin and of other relative names, in a zone that is not published yet.
+func (z *Zone) replace(byName map[string][]Record) error {
+	c := changer{Zone: z, pending: make(map[string]node, len(byName)), count: z.names.count}
+	z.order = z.order.clone()
+	for rel, records := range byName {
+		if rel == "" {
+			continue
+		}
+		old := c.get(rel)
+		var next node
+		if children := old.children(); len(records) > 0 || children > 0 {
+			var err error
+			if next, err = encode(records, z.ttl, children); err != nil {
+				return fmt.Errorf("%s: %w", z.text([]byte(rel)), err)
+			}
+		}
+		c.put(rel, old, next)
+		if z.mode == Presigned {
+			z.order.set(rel, len(records) > 0)
+		}
+	}
+	z.names = z.names.with(c.pending, c.count)
+	if err := z.setApex(byName[""]); err != nil {
+		return fmt.Errorf("%s: %w", z.Origin(), err)
+	}
+	return nil
+}
+
+// changer collects the new nodes of a zone.
 type changer struct {
 	*Zone
-	old     *Zone
-	encoder encoder
-	buf     []byte
 	// pending holds the new nodes by relative name. An empty one marks a removal.
 	pending map[string]node
 	count   int
 }
 
-func (c *changer) change(serial uint32, changes []Change) error {
-	c.serial = serial
-	c.soa = bytes.Clone(c.soa)
-	binary.BigEndian.PutUint32(c.soa[len(c.soa)-20:], serial)
-	c.count = c.names.count
-	var apex []Record
-	c.apex.all(c.Origin(), func(r Record) bool {
-		if r.Type != TypeSOA && (r.Type != TypeNS || c.partial) {
-			apex = append(apex, r)
-		}
-		return true
-	})
-	for _, change := range changes {
-		rel, records, err := c.check(change)
-		switch {
-		case err != nil:
-			return err
-		case rel == "":
-			apex = records
-		default:
-			if err := c.set(rel, records); err != nil {
-				return err
-			}
-		}
-	}
-	if err := c.setApex(&c.encoder, apex); err != nil {
-		return err
-	}
-	c.commit()
-	return nil
-}
-
-// check validates a change, and returns its relative name and a copy of its records.
-func (c *changer) check(change Change) (rel string, records []Record, err error) {
-	wire, err := c.appendRelativeName(c.buf[:0], change.Name)
-	if err != nil {
-		return "", nil, err
-	}
-	rel = string(wire)
-	for _, r := range change.Records {
-		if wire, err = c.appendRelative(wire[:0], r); err != nil {
-			return "", nil, err
-		}
-		if string(wire) != rel {
-			return "", nil, fmt.Errorf("record %q: not of the name %q", r.Name, change.Name)
-		}
-	}
-	c.buf = wire
-	return rel, slices.Clone(change.Records), nil
-}
-
-// set replaces the records of a name.
-func (c *changer) set(rel string, records []Record) (err error) {
-	old := c.get(rel)
-	var children uint32
-	if old != "" {
-		children = old.children()
-	}
-	var next node
-	if len(records) > 0 || children > 0 {
-		if c.buf, err = c.encoder.encode(c.buf[:0], records, children); err != nil {
-			return fmt.Errorf("%s: %w", c.text([]byte(rel)), err)
-		}
-		next = node(c.buf)
-	}
-	c.put(rel, old, next)
-	return nil
-}
-
 func (c *changer) get(rel string) node {
 	n, ok := c.pending[rel]
 	if !ok {
-		n, _ = c.old.names.find([]byte(rel))
+		n, _ = c.names.find([]byte(rel))
 	}
 	return n
 }
@@ -139,89 +124,54 @@ func (c *changer) put(rel string, old, next node) {
 	}
 }
 
-// commit makes the new directory and order.
-func (c *changer) commit() {
-	changed := make(edits, 0, len(c.pending))
-	var added, gone []string
-	for rel, n := range c.pending {
-		changed = append(changed, edit{hash: c.names.hash(rel), rel: rel, node: n})
-		if c.mode != Presigned {
-			continue
-		}
-		old, _ := c.old.names.find([]byte(rel))
-		before, after := old != "" && !old.empty(), n != "" && !n.empty()
-		if before == after {
-			continue
-		}
-		if key := string(appendSortKey(nil, []byte(rel))); after {
-			added = append(added, key)
-		} else {
-			gone = append(gone, key)
-		}
-	}
-	sort.Sort(changed)
-	c.names = c.old.names.with(changed, c.count)
-	if len(added)+len(gone) > 0 {
-		slices.Sort(added)
-		slices.Sort(gone)
-		c.order = c.old.order.with(added, gone)
-	}
-}
-
 // setApex encodes the origin's records, and the shared records of negative and ANY answers.
-func (z *Zone) setApex(e *encoder, records []Record) error {
+func (z *Zone) setApex(records []Record) error {
 	negative := []Record{{Type: TypeSOA, TTL: min(z.ttl, binary.BigEndian.Uint32(z.soa[len(z.soa)-4:])), Data: z.soa}}
 	for _, r := range records {
-		if r.Type == TypeRRSIG && covered(r) == TypeSOA {
+		if r.Type == TypeRRSIG && setOf(r) == TypeSOA {
 			negative = append(negative, r)
 		}
 	}
 	if !z.partial {
 		records = slices.Concat(records, z.ns, []Record{{Type: TypeSOA, Data: z.soa}})
 	}
-	wire, err := e.encode(nil, records, 0)
-	if err != nil {
-		return fmt.Errorf("%s: %w", z.Origin(), err)
-	}
-	z.apex = node(wire)
-	if wire, err = e.encode(wire[:0], negative, 0); err != nil {
-		return fmt.Errorf("%s: %w", z.Origin(), err)
-	}
-	z.negative = node(wire).find(TypeSOA)
-	if wire, err = e.encode(wire[:0], []Record{{Type: TypeHINFO, Data: []byte("\x07RFC8482\x00")}}, 0); err != nil {
+	apex, errApex := encode(records, z.ttl, 0)
+	soa, errSOA := encode(negative, z.ttl, 0)
+	hinfo, errHINFO := encode([]Record{{Type: TypeHINFO, Data: []byte("\x07RFC8482\x00")}}, z.ttl, 0)
+	if err := cmp.Or(errApex, errSOA, errHINFO); err != nil {
 		return err
 	}
-	z.hinfo = node(wire).find(TypeHINFO)
+	z.apex, z.negative, z.hinfo = apex, soa.find(TypeSOA), hinfo.find(TypeHINFO)
 	return nil
 }
 
-// appendRelative validates a record and appends its relative name.
-func (z *Zone) appendRelative(dst []byte, r Record) ([]byte, error) {
-	dst, err := z.appendRelativeName(dst, r.Name)
+// check validates a record and returns its relative name.
+func (z *Zone) check(r Record) (string, error) {
+	rel, err := z.relative(r.Name)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	if err = r.check(); err == nil && r.Type == TypeNS {
 		err = errors.New("delegations are not served")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("record %q: %w", r.Name, err)
+		return "", fmt.Errorf("record %q: %w", r.Name, err)
 	}
-	return dst, nil
+	return rel, nil
 }
 
-func (z *Zone) appendRelativeName(dst []byte, name string) ([]byte, error) {
-	start := len(dst)
-	dst, err := AppendName(dst, name)
+// relative returns the wire form of a name's labels before the origin.
+func (z *Zone) relative(name string) (string, error) {
+	wire, err := AppendName(make([]byte, 0, maxName), name)
 	switch {
 	case err != nil:
-		return nil, err
-	case !within(dst[start:], z.origin):
-		return nil, fmt.Errorf("name %q: not within the zone", name)
+		return "", err
+	case !within(wire, z.origin):
+		return "", fmt.Errorf("name %q: not within the zone", name)
 	case isWildcard(name):
-		return nil, fmt.Errorf("name %q: wildcards are not served", name)
+		return "", fmt.Errorf("name %q: wildcards are not served", name)
 	}
-	return dst[:len(dst)-len(z.origin)], nil
+	return string(wire[:len(wire)-len(z.origin)]), nil
 }
 
 // text returns the absolute presentation form of a relative name.

@@ -6,8 +6,8 @@
 //
 // Names are hashed into shards. A shard is one pointer-free block with about a dozen names and their pre-encoded answers. A lookup
 // therefore touches two or three memory locations in a zone of any size, the garbage collector sees one object per shard, and
-// versions of a zone share unchanged shards. Presigned zones also keep their names in canonical order, in chunks shared the same
-// way.
+// versions of a zone share unchanged shards. Presigned zones also keep their names in canonical order, in a copy-on-write
+// B-tree.
 //
 // Invariants:
 //
@@ -22,5 +22,5 @@
 //     9); additional records are omitted without TC.
 //   - Signatures are included only on request. This package does not create them.
 //
-// The package does no I/O and imports no DNS library.
+// The package does no I/O.
 package zone

@@ -1,6 +1,10 @@
 package zone
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
+)
 
 // Type is a record type (IANA DNS parameters).
 type Type uint16
@@ -63,7 +67,7 @@ const (
 
 const (
 	classIN      = 1
-	headerSize   = 12
+	headerSize   = wire.Header
 	optSize      = 11
 	flagQR       = 0x80
 	flagAA       = 0x04
@@ -73,7 +77,7 @@ const (
 	maskOpcode   = 0x78
 	ednsDO       = 0x8000
 	ednsCO       = 0x4000
-	questionTail = 4
+	questionTail = wire.QuestionTail
 )
 
 // MinUDP is the UDP message size that every client accepts, in octets (RFC 1035 section 4.2.1).
@@ -148,7 +152,6 @@ func (q *Query) Refuse(dst []byte, code Rcode, r *Reply) []byte {
 	if len(q.msg) < headerSize {
 		return dst
 	}
-	q.place = place{} // Do not keep old zones in memory.
 	start := len(dst)
 	return q.finish(q.begin(dst, code, 0, r.Max), start, code, r)
 }
@@ -169,31 +172,14 @@ func Failure(dst, msg []byte, code Rcode) []byte {
 // CapTTL lowers all TTLs in a message to at most seconds, and reports whether the message is well-formed. A malformed one may be partly
 // modified.
 func CapTTL(msg []byte, seconds uint32) bool {
-	if len(msg) < headerSize {
-		return false
-	}
-	off := headerSize
-	for range binary.BigEndian.Uint16(msg[4:]) {
-		next, ok := SkipName(msg, off)
-		if off = next + questionTail; !ok || off > len(msg) {
-			return false
-		}
-	}
-	records := int(binary.BigEndian.Uint16(msg[6:])) + int(binary.BigEndian.Uint16(msg[8:])) + int(binary.BigEndian.Uint16(msg[10:]))
-	for range records {
-		next, ok := SkipName(msg, off)
-		if !ok || next+10 > len(msg) {
-			return false
-		}
+	_, ok := wire.Walk(msg, func(r wire.Record) bool {
 		// OPT uses the TTL field for flags.
-		if ttl := msg[next+4 : next+8]; Type(binary.BigEndian.Uint16(msg[next:])) != typeOPT && binary.BigEndian.Uint32(ttl) > seconds {
-			binary.BigEndian.PutUint32(ttl, seconds)
+		if ttl := msg[r.Fields+4:]; Type(r.Type) != typeOPT {
+			binary.BigEndian.PutUint32(ttl, min(binary.BigEndian.Uint32(ttl), seconds))
 		}
-		if off = next + 10 + int(binary.BigEndian.Uint16(msg[next+8:])); off > len(msg) {
-			return false
-		}
-	}
-	return true
+		return true
+	})
+	return ok
 }
 
 // Key returns a cache key for a query, and the length of its question section. The key is the question with its name in lower case,

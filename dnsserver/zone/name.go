@@ -3,12 +3,14 @@ package zone
 import (
 	"fmt"
 	"strings"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
 )
 
 // Bounds of RFC 1035 section 2.3.4.
 const (
-	maxName  = 255
-	maxLabel = 63
+	maxName  = wire.MaxName
+	maxLabel = wire.MaxLabel
 )
 
 // AppendName appends the wire form (RFC 1035 section 3.1) of an absolute name in lower case. A final dot is optional. Escapes are not
@@ -63,22 +65,7 @@ func scanName[T string | []byte](msg T, off int) (int, bool) {
 }
 
 // SkipName returns the offset after the name at off, which may end in a compression pointer. The pointer is not followed.
-func SkipName(msg []byte, off int) (int, bool) {
-	start := off
-	for off < len(msg) && off-start < maxName {
-		n := int(msg[off])
-		switch {
-		case n == 0:
-			return off + 1, true
-		case n >= 0xc0:
-			return off + 2, off+2 <= len(msg)
-		case n > maxLabel:
-			return 0, false
-		}
-		off += 1 + n
-	}
-	return 0, false
-}
+func SkipName(msg []byte, off int) (int, bool) { return wire.SkipName(msg, off) }
 
 // textOf returns the presentation form, with final dot, of a wire name made by AppendName.
 func textOf[T string | []byte](wire T) string {

@@ -2,11 +2,12 @@ package zone
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
-	"sort"
+	"slices"
 )
 
 // maxAnswer bounds the records of one name and type, in octets, so that they fit a message with any question and OPT.
@@ -31,13 +32,9 @@ func (n node) sets() (off, count int) {
 }
 
 // children returns the number of names right below the node.
-func (n node) children() (count uint32) {
-	for i := 0; ; i++ {
-		count |= uint32(n[i]&0x7f) << (7 * i)
-		if n[i] < 0x80 {
-			return count
-		}
-	}
+func (n node) children() uint32 {
+	count, _ := binary.Uvarint([]byte(n[:min(len(n), binary.MaxVarintLen32)]))
+	return uint32(count)
 }
 
 // withChildren returns the same node with another number of names below it.
@@ -52,15 +49,19 @@ func (n node) empty() bool {
 	return count == 0
 }
 
+// rrsets yields the node's RRsets.
+func (n node) rrsets(yield func(rrset) bool) {
+	for off, count := n.sets(); count > 0 && yield(rrset(n[off:])); count-- {
+		off += rrset(n[off:]).len()
+	}
+}
+
 // find returns the RRset of a type, or an empty one.
 func (n node) find(typ Type) rrset {
-	off, count := n.sets()
-	for ; count > 0; count-- {
-		s := rrset(n[off:])
+	for s := range n.rrsets {
 		if s.typ() == typ {
 			return s
 		}
-		off += s.len()
 	}
 	return ""
 }
@@ -91,154 +92,81 @@ func ttlOf(record string) uint32 {
 	return uint32(record[6])<<24 | uint32(record[7])<<16 | uint32(record[8])<<8 | uint32(record[9])
 }
 
-// encoder encodes nodes, reusing its buffers.
-type encoder struct {
-	ttl     uint32
-	records []Record
-	sorting byType
-}
-
-// encode appends the node for a name's records, which must have passed check. It reorders them.
-func (e *encoder) encode(dst []byte, records []Record, children uint32) ([]byte, error) {
-	e.sorting = records
-	sort.Sort(&e.sorting)
-	records = distinct(records)
+// encode returns the node for a name's records, which must have passed check. It reorders them. ttl is the zone's.
+func encode(records []Record, ttl, children uint32) (node, error) {
+	slices.SortStableFunc(records, compareRecords)
+	records = slices.CompactFunc(records, func(a, b Record) bool { return compareRecords(a, b) == 0 })
 	if err := checkTogether(records); err != nil {
-		return nil, err
+		return "", err
 	}
-	plain, sigs := e.split(records)
-	dst = append(binary.AppendUvarint(dst, uint64(children)), 0)
+	dst := append(binary.AppendUvarint(make([]byte, 0, 128), uint64(children)), 0)
 	sets := len(dst) - 1
-	for len(plain) > 0 {
-		typ := plain[0].Type
-		n := prefix(plain, func(r Record) bool { return r.Type == typ })
-		s := prefix(sigs, func(r Record) bool { return covered(r) == typ })
+	for len(records) > 0 {
+		n := 1
+		for n < len(records) && setOf(records[n]) == setOf(records[0]) {
+			n++
+		}
 		if dst[sets] == math.MaxUint8 {
-			return nil, errors.New("more than 255 types")
+			return "", errors.New("more than 255 types")
 		}
 		dst[sets]++
 		var err error
-		if dst, err = e.set(dst, plain[:n], sigs[:s]); err != nil {
-			return nil, err
+		if dst, err = appendSet(dst, records[:n], ttl); err != nil {
+			return "", err
 		}
-		plain, sigs = plain[n:], sigs[s:]
+		records = records[n:]
 	}
-	if len(sigs) > 0 {
-		return nil, fmt.Errorf("signature of type %d, of which there is no record", covered(sigs[0]))
-	}
-	return dst, nil
+	return node(dst), nil
 }
 
-// split separates the signatures from sorted records. They stay grouped by covered type, which is their first field.
-func (e *encoder) split(records []Record) (plain, sigs []Record) {
-	at := prefix(records, func(r Record) bool { return r.Type < TypeRRSIG })
-	end := at + prefix(records[at:], func(r Record) bool { return r.Type == TypeRRSIG })
-	if at == end {
-		return records, nil
+// setOf returns the type of the RRset that a record belongs to or, if it is a signature, covers.
+func setOf(r Record) Type {
+	if r.Type == TypeRRSIG {
+		return Type(binary.BigEndian.Uint16(r.Data))
 	}
-	e.records = append(append(e.records[:0], records[:at]...), records[end:]...)
-	return e.records, records[at:end]
+	return r.Type
 }
 
-// prefix returns the number of leading records that match.
-func prefix(records []Record, alike func(Record) bool) (n int) {
-	for n < len(records) && alike(records[n]) {
-		n++
-	}
-	return n
-}
-
-// set appends an RRset with its signatures.
-func (e *encoder) set(dst []byte, records, sigs []Record) ([]byte, error) {
-	if len(sigs) > math.MaxUint8 {
-		return nil, fmt.Errorf("%d signatures of one type", len(sigs))
-	}
-	typ, ttl, start := records[0].Type, smallestTTL(records, e.ttl), len(dst)
-	dst = append(dst, make([]byte, rrsetSize)...)
-	dst, err := appendRecords(dst, records, ttl)
-	if err != nil {
-		return nil, err
-	}
-	size := len(dst) - start - rrsetSize
-	if dst, err = appendRecords(dst, sigs, ttl); err != nil {
-		return nil, err
-	}
-	head := dst[start:]
-	binary.BigEndian.PutUint16(head, uint16(typ))
-	binary.BigEndian.PutUint16(head[2:], uint16(len(records)))
-	binary.BigEndian.PutUint16(head[4:], uint16(size))
-	if (typ == TypeA || typ == TypeAAAA) && len(records) > 1 {
-		head[6] = byte(size / len(records))
-	}
-	head[7] = byte(len(sigs))
-	binary.BigEndian.PutUint16(head[8:], uint16(len(head)-rrsetSize-size))
-	return dst, nil
-}
-
-// appendRecords appends encoded records. It fails if they do not fit one message.
-func appendRecords(dst []byte, records []Record, ttl uint32) ([]byte, error) {
-	start := len(dst)
-	for _, r := range records {
-		if dst = appendRecord(dst, r.Type, ttl, r.Data); len(dst)-start > maxAnswer {
-			return nil, fmt.Errorf("%d records do not fit one message", len(records))
-		}
-	}
-	return dst, nil
-}
-
-// appendRecord appends a record in the form of answers.
-func appendRecord(dst []byte, typ Type, ttl uint32, data []byte) []byte {
-	dst = append(dst, 0xc0, headerSize, byte(typ>>8), byte(typ), 0, classIN)
-	dst = binary.BigEndian.AppendUint32(dst, ttl)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(len(data)))
-	return append(dst, data...)
-}
-
-// covered returns the type that a signature covers.
-func covered(r Record) Type { return Type(binary.BigEndian.Uint16(r.Data)) }
-
-// smallestTTL returns the TTL that all records of an RRset share (RFC 2181 section 5.2).
-func smallestTTL(records []Record, zone uint32) uint32 {
-	ttl := uint32(0)
-	for _, r := range records {
-		own := r.TTL
-		if own == 0 {
-			own = zone
-		}
-		if ttl == 0 || own < ttl {
-			ttl = own
-		}
-	}
-	return ttl
-}
-
-// byType sorts records by type and data.
-type byType []Record
-
-func (r byType) Len() int           { return len(r) }
-func (r byType) Less(i, j int) bool { return compareRecords(r[i], r[j]) < 0 }
-func (r byType) Swap(i, j int)      { r[i], r[j] = r[j], r[i] }
-
+// compareRecords sorts by RRset and data, with each RRset's signatures last.
 func compareRecords(a, b Record) int {
-	if a.Type != b.Type {
-		return int(a.Type) - int(b.Type)
-	}
-	return bytes.Compare(a.Data, b.Data)
+	signs := func(r Record) Type { return r.Type ^ setOf(r) }
+	return cmp.Or(cmp.Compare(setOf(a), setOf(b)), cmp.Compare(signs(a), signs(b)), bytes.Compare(a.Data, b.Data))
 }
 
-// distinct removes duplicates from sorted records.
-func distinct(records []Record) []Record {
-	kept := 0
-	for i := range records {
-		if kept == 0 || compareRecords(records[kept-1], records[i]) != 0 {
-			records[kept] = records[i]
-			kept++
+// appendSet appends a sorted RRset with its signatures. They all get its smallest TTL (RFC 2181 section 5.2).
+func appendSet(dst []byte, records []Record, zoneTTL uint32) ([]byte, error) {
+	typ, ttl := setOf(records[0]), uint32(math.MaxUint32)
+	var count, size, sigCount, sigSize, stride int
+	for _, r := range records {
+		if r.Type == TypeRRSIG {
+			sigCount, sigSize = sigCount+1, sigSize+fixed+len(r.Data)
+		} else {
+			count, size = count+1, size+fixed+len(r.Data)
+			ttl = min(ttl, cmp.Or(r.TTL, zoneTTL))
 		}
 	}
-	return records[:kept]
+	switch {
+	case count == 0:
+		return nil, fmt.Errorf("signature of type %d, of which there is no record", typ)
+	case sigCount > math.MaxUint8:
+		return nil, fmt.Errorf("%d signatures of one type", sigCount)
+	case max(size, sigSize) > maxAnswer:
+		return nil, fmt.Errorf("%d records do not fit one message", count)
+	case (typ == TypeA || typ == TypeAAAA) && count > 1:
+		stride = size / count
+	}
+	for _, field := range [...]int{int(typ), count, size, stride<<8 | sigCount, sigSize} {
+		dst = binary.BigEndian.AppendUint16(dst, uint16(field))
+	}
+	for _, r := range records {
+		dst = append(dst, 0xc0, headerSize, byte(r.Type>>8), byte(r.Type), 0, classIN)
+		dst = binary.BigEndian.AppendUint32(dst, ttl)
+		dst = append(binary.BigEndian.AppendUint16(dst, uint16(len(r.Data))), r.Data...)
+	}
+	return dst, nil
 }
 
-// checkTogether rejects records that cannot coexist at one name. They must be sorted.
+// checkTogether rejects records that cannot coexist at one name. They must be distinct.
 func checkTogether(records []Record) error {
 	pointers, aliases, others := 0, 0, 0
 	for _, r := range records {

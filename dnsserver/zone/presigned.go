@@ -1,5 +1,7 @@
 package zone
 
+import "bytes"
+
 // denial appends the NSEC records that prove a negative answer (RFC 4035 section 3.1.3). It reports whether they fit.
 func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 	origin := a.owner + len(rel)
@@ -25,11 +27,11 @@ func (a *answer) denial(z *Zone, rel []byte, outcome Outcome) bool {
 		}
 	}
 	second := z.order.before(append(appendSortKey(buf[:0], rel), '*', 0))
-	return second == first || a.putDenial(z, second, origin)
+	return bytes.Equal(second, first) || a.putDenial(z, second, origin)
 }
 
 // putDenial appends the NSEC record and signatures of the name with a sort key. origin is the origin's offset in the message.
-func (a *answer) putDenial(z *Zone, key string, origin int) bool {
+func (a *answer) putDenial(z *Zone, key []byte, origin int) bool {
 	var buf [maxName]byte
 	rel := appendKeyName(buf[:0], key)
 	n, ok := z.node(rel)
@@ -56,15 +58,14 @@ func (a *answer) putDenial(z *Zone, key string, origin int) bool {
 // Neighbours returns the names with data that precede and follow a name in canonical order (RFC 4034 section 6.1), which wraps around to
 // the origin. The name need not exist. Both are the origin if the zone is not presigned or the name is outside it.
 func (z *Zone) Neighbours(name string) (before, after string) {
-	rel, err := z.appendRelativeName(nil, name)
+	rel, err := z.relative(name)
 	if err != nil {
 		return z.Origin(), z.Origin()
 	}
-	key := appendSortKey(nil, rel)
+	key := appendSortKey(nil, []byte(rel))
 	last := z.order.before(key)
-	if len(rel) == 0 && len(z.order) > 0 {
-		c := z.order[len(z.order)-1]
-		last = c.key(c.len() - 1)
+	if rel == "" {
+		last, _ = z.order.keys.Max()
 	}
 	return z.text(appendKeyName(nil, last)), z.text(appendKeyName(nil, z.order.after(key)))
 }

@@ -1,6 +1,10 @@
 package zone
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/provisionr/provisionr/dnsserver/internal/wire"
+)
 
 // Query is a parsed query. It aliases its message, and may be reused.
 type Query struct {
@@ -17,9 +21,8 @@ type Query struct {
 	// do and compact are the OPT flags of RFC 3225 and RFC 9824.
 	edns, do, compact, nsid, signed bool
 	nameLen                         uint8
-	place                           place
-	// name is the question's name in lower case, with padding so that whole words can be written.
-	name [maxName + 9]byte
+	// name is the question's name in lower case.
+	name [maxName]byte
 }
 
 // Verdict says what a message is.
@@ -38,32 +41,23 @@ const (
 
 // Parse reads a query into q, whose former content does not matter. It does not allocate.
 func Parse(msg []byte, q *Query) Verdict {
-	q.place = place{}
-	q.msg, q.end, q.size, q.nameLen = nil, 0, 0, 0
-	q.cookie, q.typ, q.class, q.code, q.version = nil, 0, 0, Success, 0
-	q.edns, q.do, q.compact, q.nsid, q.signed = false, false, false, false, false
+	*q = Query{}
 	if len(msg) < headerSize || len(msg) > MaxMessage || msg[2]&flagQR != 0 {
 		return Drop
 	}
 	q.msg = msg
 	opcode := q.Opcode()
-	off, questions := headerSize, binary.BigEndian.Uint16(msg[4:])
+	questions := binary.BigEndian.Uint16(msg[4:])
+	// There is at most one question (RFC 9619). An error has the question and an OPT record if they were read (RFC 6891 section 7).
+	known := opcode == OpcodeQuery || opcode == OpcodeNotify
+	wellFormed := (questions == 0 && known || questions == 1 && q.parseQuestion()) && q.parseRecords()
 	switch {
-	case opcode != OpcodeQuery && opcode != OpcodeNotify:
-		return q.unknown(questions)
-	case questions > 1: // RFC 9619
-		return q.fail(FormatError)
-	case questions == 1:
-		if off = q.parseQuestion(msg); off == 0 {
-			return q.fail(FormatError)
-		}
-		q.end = uint16(off)
-	}
-	if !q.parseRecords(msg, off) {
+	case !known:
 		q.cookie = nil
-		return q.fail(FormatError) // With an OPT record where there was one (RFC 6891 section 7).
-	}
-	switch {
+		return q.fail(NotImplemented)
+	case !wellFormed:
+		q.cookie = nil
+		return q.fail(FormatError)
 	case questions == 0 && opcode == OpcodeQuery && q.cookie != nil && q.version == 0 && !q.signed:
 		return q.fail(Success) // RFC 7873 section 5.4: a question for nothing but a cookie.
 	case questions == 0:
@@ -83,118 +77,45 @@ func (q *Query) fail(code Rcode) Verdict {
 	return Fail
 }
 
-// unknown rejects an unsupported opcode. If the message parses as a query, the response repeats its question and has an OPT record if it
-// did (RFC 6891 section 6.1.1).
-func (q *Query) unknown(questions uint16) Verdict {
-	if questions == 1 {
-		if off := q.parseQuestion(q.msg); off != 0 {
-			q.end = uint16(off)
-			q.parseRecords(q.msg, off)
-		}
+// parseQuestion reads the question and reports whether it is well-formed.
+func (q *Query) parseQuestion() bool {
+	off, ok := scanName(q.msg, headerSize)
+	if !ok || off+questionTail > len(q.msg) {
+		return false
 	}
-	q.cookie = nil
-	return q.fail(NotImplemented)
+	// Label lengths are below 'A', and stay unchanged.
+	for i, c := range q.msg[headerSize:off] {
+		q.name[i] = lower(c)
+	}
+	q.nameLen, q.end = uint8(off-headerSize), uint16(off+questionTail)
+	q.typ = Type(binary.BigEndian.Uint16(q.msg[off:]))
+	q.class = binary.BigEndian.Uint16(q.msg[off+2:])
+	return true
 }
 
-// parseQuestion reads the question and returns the offset after it, 0 if it is malformed.
-func (q *Query) parseQuestion(msg []byte) int {
-	off := headerSize
-	for {
-		if off >= len(msg) {
-			return 0
-		}
-		n := int(msg[off])
-		off++
-		if n == 0 {
-			break
-		}
-		if off += n; n > maxLabel {
-			return 0
-		}
-	}
-	size := off - headerSize
-	if size > maxName || off+questionTail > len(msg) {
-		return 0
-	}
-	q.nameLen = uint8(size)
-	lowerInto(&q.name, msg[headerSize:], size)
-	q.typ = Type(binary.BigEndian.Uint16(msg[off:]))
-	q.class = binary.BigEndian.Uint16(msg[off+2:])
-	return off + questionTail
-}
-
-// lowerInto copies at least size octets of src in lower case, eight at a time. Label lengths are below 'A', and stay unchanged.
-func lowerInto(dst *[maxName + 9]byte, src []byte, size int) {
-	if whole := (size + 7) &^ 7; whole <= len(src) {
-		for from, to := src[:whole], dst[:]; len(from) >= 8 && len(to) >= 8; from, to = from[8:], to[8:] {
-			v := binary.LittleEndian.Uint64(from)
-			seven := v & 0x7f7f7f7f7f7f7f7f
-			// The top bit of each octet of the sums says that it is at least 'A', and above 'Z'.
-			letters := (seven + 0x3f3f3f3f3f3f3f3f) ^ (seven + 0x2525252525252525)
-			binary.LittleEndian.PutUint64(to, v|letters&^v&0x8080808080808080>>2)
-		}
-		return
-	}
-	for i, c := range src[:size] {
-		dst[i] = lower(c)
-	}
-}
-
-// parseRecords walks the records after the question. It interprets only OPT (RFC 6891) and TSIG (RFC 8945).
-func (q *Query) parseRecords(msg []byte, off int) bool {
-	before := int(binary.BigEndian.Uint16(msg[6:])) + int(binary.BigEndian.Uint16(msg[8:]))
-	total := before + int(binary.BigEndian.Uint16(msg[10:]))
-	if total == 1 && before == 0 && len(msg) == off+optSize && msg[off] == 0 && Type(binary.BigEndian.Uint16(msg[off+1:])) == typeOPT &&
-		msg[off+9] == 0 && msg[off+10] == 0 {
-		q.parseOPT(msg[off+1:]) // Fast path for most queries.
-		return true
-	}
-	for i := range total {
-		start := off
-		next, ok := off+1, off < len(msg)
-		if ok && msg[off] != 0 {
-			next, ok = SkipName(msg, off)
-		}
-		if !ok || next+10 > len(msg) {
-			return false
-		}
-		data := next + 10
-		off = data + int(binary.BigEndian.Uint16(msg[next+8:]))
-		if off > len(msg) {
-			return false
-		}
-		switch Type(binary.BigEndian.Uint16(msg[next:])) {
+// parseRecords reads OPT (RFC 6891) and notes TSIG (RFC 8945). It runs before any rate limit, so it unpacks no other record.
+func (q *Query) parseRecords() bool {
+	end, ok := wire.Walk(q.msg, func(r wire.Record) bool {
+		switch Type(r.Type) {
 		case TypeTSIG:
-			if i < before || i != total-1 {
-				return false
-			}
-			q.signed = true
+			q.signed = r.Additional && r.Last
+			return q.signed
 		case typeOPT:
-			if q.edns || i < before || msg[start] != 0 {
-				return false
-			}
-			q.parseOPT(msg[next:])
-			if !q.parseOptions(msg[data:off]) {
-				return false
-			}
+			return !q.edns && r.Additional && q.msg[r.Start] == 0 && q.parseOPT(q.msg[r.Fields:r.End])
 		}
-	}
-	return off == len(msg)
+		return true
+	})
+	return ok && end == len(q.msg)
 }
 
-// parseOPT reads the fixed part of an OPT record (RFC 6891 section 6.1.2) from its type on.
-func (q *Query) parseOPT(record []byte) {
-	_ = record[9]
+// parseOPT reads an OPT record (RFC 6891 section 6.1.2) from its type on.
+func (q *Query) parseOPT(record []byte) bool {
 	q.edns = true
 	q.size = binary.BigEndian.Uint16(record[2:])
 	q.version = record[5]
 	q.do = record[6]&(ednsDO>>8) != 0
 	q.compact = record[6]&(ednsCO>>8) != 0
-}
-
-// parseOptions reads the data of OPT.
-func (q *Query) parseOptions(data []byte) bool {
-	for len(data) > 0 {
+	for data := record[wire.Fixed:]; len(data) > 0; {
 		if len(data) < 4 {
 			return false
 		}

@@ -2,8 +2,8 @@ package zone
 
 import (
 	"net/netip"
-	"strconv"
-	"strings"
+
+	"github.com/miekg/dns"
 )
 
 // ReverseName returns the name of an address' PTR record, with final dot (RFC 1035 section 3.5, RFC 3596 section 2.5).
@@ -14,25 +14,16 @@ func ReverseName(addr netip.Addr) string {
 
 // reverse returns the reverse name of the first bits of an address; bits is a multiple of 8 for IPv4, of 4 for IPv6.
 func reverse(addr netip.Addr, bits int) string {
-	var b strings.Builder
-	octets := addr.AsSlice()
+	name, err := dns.ReverseAddr(addr.String())
+	if err != nil {
+		return "ip6.arpa." // The zero address has no bits.
+	}
+	labels := bits / 4
 	if addr.Is4() {
-		for i := bits/8 - 1; i >= 0; i-- {
-			b.WriteString(strconv.Itoa(int(octets[i])))
-			b.WriteByte('.')
-		}
-		return b.String() + "in-addr.arpa."
+		labels = bits / 8
 	}
-	const digits = "0123456789abcdef"
-	for i := bits/4 - 1; i >= 0; i-- {
-		nibble := octets[i/2]
-		if i%2 == 0 {
-			nibble >>= 4
-		}
-		b.WriteByte(digits[nibble&0xf])
-		b.WriteByte('.')
-	}
-	return b.String() + "ip6.arpa."
+	start, _ := dns.PrevLabel(name, labels+2)
+	return name[start:]
 }
 
 // ReverseZones returns the origins, with final dot, of the reverse zones that together hold a prefix: on octet boundaries

@@ -1,10 +1,10 @@
 package zone
 
 import (
+	"encoding/binary"
 	"hash/maphash"
-	"iter"
 	"math/bits"
-	"strings"
+	"slices"
 )
 
 // A shard is the names of one hash range in one block of memory without pointers: their number (2 octets), the low octet
@@ -25,95 +25,40 @@ func (s shard) len() int {
 	return int(s[0])<<8 | int(s[1])
 }
 
-// offset returns where the i-th of n entries begins, which is the end for i == n.
-func (s shard) offset(i, n int) int {
-	if i == n {
-		return len(s)
-	}
-	at := 2 + n + 4*i
-	return int(s[at])<<24 | int(s[at+1])<<16 | int(s[at+2])<<8 | int(s[at+3])
-}
-
-func (s shard) find(hash uint64, rel []byte) (node, bool) {
-	return s.findFrom(s.tagged(hash, 0), hash, rel)
-}
-
-// findFrom is like find, starting at candidate entry i.
-func (s shard) findFrom(i int, hash uint64, rel []byte) (node, bool) {
-	for n := s.len(); i >= 0; i = s.tagged(hash, i+1) {
-		off := s.offset(i, n)
-		end := off + 1 + int(s[off])
-		if string(s[off+1:end]) == string(rel) {
-			return node(s[end:s.offset(i+1, n)]), true
+// entry returns the i-th relative name and its node.
+func (s shard) entry(i int) (string, node) {
+	n := s.len()
+	offset := func(i int) int {
+		if i == n {
+			return len(s)
 		}
+		return int(binary.BigEndian.Uint32([]byte(s[2+n+4*i:][:4])))
 	}
-	return "", false
+	e := s[offset(i):offset(i+1)]
+	return string(e[1 : 1+int(e[0])]), node(e[1+int(e[0]):])
 }
 
-// tagged returns the first entry from i on whose tag matches a hash, or -1.
-func (s shard) tagged(hash uint64, i int) int {
-	if n := s.len(); i < n {
-		if at := strings.IndexByte(string(s[2+i:2+n]), byte(hash)); at >= 0 {
-			return i + at
-		}
+// An entry is a relative name with its hash and node.
+type entry struct {
+	hash uint64
+	rel  string
+	node node
+}
+
+func newShard(entries []entry) shard {
+	b := binary.BigEndian.AppendUint16(make([]byte, 0, 1024), uint16(len(entries)))
+	for _, e := range entries {
+		b = append(b, byte(e.hash))
 	}
-	return -1
-}
-
-// all yields the relative names and their nodes.
-func (s shard) all() iter.Seq2[string, node] {
-	return func(yield func(string, node) bool) {
-		n := s.len()
-		for i := range n {
-			off := s.offset(i, n)
-			end := off + 1 + int(s[off])
-			if !yield(string(s[off+1:end]), node(s[end:s.offset(i+1, n)])) {
-				return
-			}
-		}
+	offset := 2 + 5*len(entries)
+	for _, e := range entries {
+		b = binary.BigEndian.AppendUint32(b, uint32(offset))
+		offset += 1 + len(e.rel) + len(e.node)
 	}
-}
-
-// shardWriter encodes shards, reusing its buffers.
-type shardWriter struct {
-	tags, offsets, entries []byte
-	starts                 []int
-}
-
-func (w *shardWriter) reset() {
-	w.tags, w.offsets, w.entries, w.starts = w.tags[:0], w.offsets[:0], w.entries[:0], w.starts[:0]
-}
-
-// begin starts the entry for a name of size octets. The caller appends the name and its node to entries.
-func (w *shardWriter) begin(hash uint64, size int) {
-	w.tags = append(w.tags, byte(hash))
-	w.starts = append(w.starts, len(w.entries))
-	w.entries = append(w.entries, byte(size))
-}
-
-func (w *shardWriter) add(hash uint64, rel string, n node) {
-	w.begin(hash, len(rel))
-	w.entries = append(append(w.entries, rel...), n...)
-}
-
-// shard returns the entries so far.
-func (w *shardWriter) shard() shard {
-	n := len(w.tags)
-	if n == 0 {
-		return ""
+	for _, e := range entries {
+		b = append(append(append(b, byte(len(e.rel))), e.rel...), e.node...)
 	}
-	head := 2 + 5*n
-	w.offsets = append(w.offsets[:0], byte(n>>8), byte(n))
-	w.offsets = append(w.offsets, w.tags...)
-	for _, start := range w.starts {
-		at := head + start
-		w.offsets = append(w.offsets, byte(at>>24), byte(at>>16), byte(at>>8), byte(at))
-	}
-	var b strings.Builder
-	b.Grow(head + len(w.entries))
-	b.Write(w.offsets)
-	b.Write(w.entries)
-	return shard(b.String())
+	return shard(b)
 }
 
 // pageSize is how many shards are copied together when one changes.
@@ -130,10 +75,7 @@ type directory struct {
 }
 
 func newDirectory(seed maphash.Seed, count int) directory {
-	d := directory{seed: seed, bits: bits.Len(uint((count - 1) / meanMost)), count: count}
-	if count == 0 {
-		d.bits = 0
-	}
+	d := directory{seed: seed, bits: bits.Len(uint(max(count-1, 0) / meanMost)), count: count}
 	d.pages = make([]*page, (1<<d.bits+pageSize-1)/pageSize)
 	for i := range d.pages {
 		d.pages[i] = new(page)
@@ -141,26 +83,17 @@ func newDirectory(seed maphash.Seed, count int) directory {
 	return d
 }
 
-func (d *directory) hash(rel string) uint64 { return maphash.String(d.seed, rel) }
-
 // index returns the number of the shard that a hash belongs to.
 func (d *directory) index(hash uint64) int { return int(hash >> 1 >> (63 - d.bits)) }
 
 func (d *directory) at(i int) *shard { return &d.pages[i/pageSize][i%pageSize] }
 
-// fits reports whether the number of shards suits count names.
-func (d *directory) fits(count int) bool {
-	return count <= meanMost<<d.bits && (d.bits == 0 || count >= meanLeast<<d.bits)
-}
-func (d *directory) all() iter.Seq2[string, node] {
-	return func(yield func(string, node) bool) {
-		for _, p := range d.pages {
-			for _, s := range p {
-				for rel, n := range s.all() {
-					if !yield(rel, n) {
-						return
-					}
-				}
+// all yields the relative names and their nodes.
+func (d *directory) all(yield func(string, node) bool) {
+	for i := range 1 << d.bits {
+		for s, j := *d.at(i), 0; j < s.len(); j++ {
+			if !yield(s.entry(j)) {
+				return
 			}
 		}
 	}
@@ -168,106 +101,56 @@ func (d *directory) all() iter.Seq2[string, node] {
 
 func (d *directory) find(rel []byte) (node, bool) {
 	hash := maphash.Bytes(d.seed, rel)
-	return d.at(d.index(hash)).find(hash, rel)
+	s := *d.at(d.index(hash))
+	for i := range s.len() {
+		if s[2+i] != byte(hash) {
+			continue
+		}
+		if name, n := s.entry(i); name == string(rel) {
+			return n, true
+		}
+	}
+	return "", false
 }
 
-// An edit replaces a name's node. An empty node removes the name.
-type edit struct {
-	hash uint64
-	rel  string
-	node node
-}
-
-// edits are sorted by hash.
-type edits []edit
-
-func (e edits) Len() int           { return len(e) }
-func (e edits) Less(i, j int) bool { return e[i].hash < e[j].hash }
-func (e edits) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-
-// with returns the directory after sorted edits. It shares what they do not touch.
-func (d *directory) with(changed edits, count int) directory {
-	if count > meanMost<<d.bits { // Grow first, so that many new names do not crowd into few shards.
-		grown := (&directory{seed: d.seed, pages: d.pages, bits: d.bits, count: count}).resized()
-		d = &grown
+// with returns the directory with changed nodes, of which empty ones remove their names, and count names in all. It shares what they
+// do not touch, unless it needs another number of shards.
+func (d *directory) with(changed map[string]node, count int) directory {
+	next := directory{seed: d.seed, bits: d.bits, count: count, pages: slices.Clone(d.pages)}
+	resize := count > meanMost<<d.bits || d.bits > 0 && count < meanLeast<<d.bits
+	if resize {
+		next = newDirectory(d.seed, count)
 	}
-	next := directory{seed: d.seed, bits: d.bits, count: count, pages: append([]*page(nil), d.pages...)}
-	var w shardWriter
-	copied := -1
-	for len(changed) > 0 {
-		i := d.index(changed[0].hash)
-		n := 1
-		for n < len(changed) && d.index(changed[n].hash) == i {
-			n++
+	// shards holds the entries of each shard that is written anew.
+	shards := map[int][]entry{}
+	add := func(rel string, n node) {
+		hash := maphash.String(d.seed, rel)
+		entries := shards[next.index(hash)]
+		if n != "" {
+			entries = append(entries, entry{hash, rel, n})
 		}
-		if i/pageSize != copied {
-			copied = i / pageSize
-			p := *d.pages[copied]
-			next.pages[copied] = &p
-		}
-		*next.at(i) = w.edit(d, *d.at(i), changed[:n])
-		changed = changed[n:]
+		shards[next.index(hash)] = entries
 	}
-	if !next.fits(count) {
-		return next.resized()
+	keep := func(rel string, n node) bool {
+		if _, replaced := changed[rel]; !replaced {
+			add(rel, n)
+		}
+		return true
+	}
+	for rel, n := range changed {
+		add(rel, n)
+	}
+	if resize {
+		d.all(keep)
+	}
+	for i := range shards {
+		if p := i / pageSize; !resize && next.pages[p] == d.pages[p] {
+			next.pages[p] = new(*d.pages[p])
+		}
+		for s, j := *next.at(i), 0; j < s.len(); j++ {
+			keep(s.entry(j))
+		}
+		*next.at(i) = newShard(shards[i])
 	}
 	return next
-}
-
-// edit returns a shard after edits.
-func (w *shardWriter) edit(d *directory, s shard, edits []edit) shard {
-	w.reset()
-	for rel, n := range s.all() {
-		kept := true
-		for i := range edits {
-			if edits[i].rel == rel {
-				kept = false
-			}
-		}
-		if kept {
-			w.add(d.hash(rel), rel, n)
-		}
-	}
-	for i := range edits {
-		if e := &edits[i]; e.node != "" {
-			w.add(e.hash, e.rel, e.node)
-		}
-	}
-	return w.shard()
-}
-
-// resized returns a copy with the right number of shards for its names.
-func (d *directory) resized() directory {
-	next := newDirectory(d.seed, d.count)
-	var w shardWriter
-	if next.bits > d.bits {
-		for i := range 1 << d.bits {
-			d.split(&next, i, &w)
-		}
-		return next
-	}
-	for i := range 1 << next.bits {
-		w.reset()
-		for from := i << (d.bits - next.bits); from < (i+1)<<(d.bits-next.bits); from++ {
-			for rel, n := range d.at(from).all() {
-				w.add(d.hash(rel), rel, n)
-			}
-		}
-		*next.at(i) = w.shard()
-	}
-	return next
-}
-
-// split puts the names of a shard into the several that take its place.
-func (d *directory) split(next *directory, i int, w *shardWriter) {
-	more := next.bits - d.bits
-	for to := i << more; to < (i+1)<<more; to++ {
-		w.reset()
-		for rel, n := range d.at(i).all() {
-			if hash := d.hash(rel); next.index(hash) == to {
-				w.add(hash, rel, n)
-			}
-		}
-		*next.at(to) = w.shard()
-	}
 }

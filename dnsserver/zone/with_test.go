@@ -111,7 +111,7 @@ func assertNeighbours(t rapid.TB, want, got *zone.Zone, name string) {
 	}
 }
 
-// TestWithGrowsAndShrinks goes from nothing to thousands of names and back, so that directories, shards and chunks are
+// TestWithGrowsAndShrinks goes from nothing to thousands of names and back, so that directories, shards and the order are
 // divided and put together.
 func TestWithGrowsAndShrinks(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))

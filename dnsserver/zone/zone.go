@@ -127,7 +127,7 @@ func (z *Zone) All() iter.Seq[Record] {
 				return
 			}
 		}
-		for name, n := range z.names.all() {
+		for name, n := range z.names.all {
 			if !n.all(textOf(append([]byte(name), z.origin...)), yield) {
 				return
 			}
@@ -138,10 +138,7 @@ func (z *Zone) All() iter.Seq[Record] {
 // all yields the records of a node.
 func (n node) all(name string, yield func(Record) bool) bool {
 	for _, signatures := range [...]bool{false, true} {
-		off, count := n.sets()
-		for ; count > 0; count-- {
-			s := rrset(n[off:])
-			off += s.len()
+		for s := range n.rrsets {
 			records := s.records()
 			if signatures {
 				records = s.signatures()

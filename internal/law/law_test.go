@@ -105,8 +105,8 @@ func TestOwners(t *testing.T) {
 		owners  []string
 	}{
 		{"github.com/hashicorp/raft", []string{"server/consensus"}},
-		{"github.com/google/btree", []string{"server/state"}},
-		{"github.com/miekg/dns", []string{"dnsserver", "agent/prove", "agent/stub", "e2e"}},
+		{"github.com/google/btree", []string{"server/state", "dnsserver/zone"}},
+		{"github.com/miekg/dns", []string{"dnsserver", "agent/dnsclient", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
 		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "agent", "e2e"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
