@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
-	"io"
 	"net"
 	"slices"
+
+	"github.com/miekg/dns"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
@@ -41,52 +41,31 @@ func Exchange(ctx context.Context, network, server string, query []byte) ([]byte
 	defer func() { _ = conn.Close() }()
 	own := slices.Clone(query)
 	rand.Read(own[:2])
-	exchange := overUDP
-	if network == "tcp" {
-		exchange = overTCP
-	}
-	answer, err := exchange(conn, own, headerSize+question)
+	answer, err := exchange(&dns.Conn{Conn: conn, UDPSize: MaxUDP + 1}, network != "tcp", own, headerSize+question)
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
 	return answer, nil
 }
 
-func overUDP(conn net.Conn, query []byte, end int) ([]byte, error) {
+func exchange(conn *dns.Conn, udp bool, query []byte, end int) ([]byte, error) {
 	if _, err := conn.Write(query); err != nil {
 		return nil, err
 	}
-	buf := make([]byte, MaxUDP+1)
 	for {
-		n, err := conn.Read(buf)
-		switch {
-		case err != nil:
+		switch answer, err := conn.ReadMsgHeader(nil); {
+		case err != nil && !errors.Is(err, dns.ErrShortRead):
 			return nil, err
-		case !answers(buf[:n], query, end):
-		case n > MaxUDP:
-			return Cut(buf[:n], query), nil
+		case !answers(answer, query, end):
+			if !udp {
+				return nil, errAnswer
+			}
+		case udp && len(answer) > MaxUDP:
+			return Cut(answer, query), nil
 		default:
-			return slices.Clone(buf[:n]), nil
+			return answer, nil
 		}
 	}
-}
-
-func overTCP(conn net.Conn, query []byte, end int) ([]byte, error) {
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(query))), query...)); err != nil {
-		return nil, err
-	}
-	var size [2]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return nil, err
-	}
-	answer := make([]byte, binary.BigEndian.Uint16(size[:]))
-	if _, err := io.ReadFull(conn, answer); err != nil {
-		return nil, err
-	}
-	if !answers(answer, query, end) {
-		return nil, errAnswer
-	}
-	return answer, nil
 }
 
 // Cut returns an empty response with TC set, to replace an answer that is too large for UDP. The query must be valid for [Exchange]. AA and
@@ -99,20 +78,12 @@ func Cut(answer, query []byte) []byte {
 	return out
 }
 
-// answers reports whether a response matches a query's ID, opcode and question, ignoring case. The question ends at offset end.
+// answers reports whether a response matches a query's ID, opcode and question, ignoring ASCII case only (RFC 4343). The
+// question ends at offset end.
 func answers(answer, query []byte, end int) bool {
 	return len(answer) >= end && answer[0] == query[0] && answer[1] == query[1] && answer[2]&0x80 != 0 && answer[2]&0x78 == 0 &&
-		answer[4] == 0 && answer[5] == 1 && equalFold(answer[headerSize:end], query[headerSize:end])
-}
-
-// equalFold compares octets, ignoring ASCII case only (RFC 4343).
-func equalFold(a, b []byte) bool {
-	for i := range a {
-		if lower(a[i]) != lower(b[i]) {
-			return false
-		}
-	}
-	return true
+		answer[4] == 0 && answer[5] == 1 &&
+		slices.EqualFunc(answer[headerSize:end], query[headerSize:end], func(a, b byte) bool { return lower(a) == lower(b) })
 }
 
 func lower(c byte) byte {

@@ -62,7 +62,7 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 	switch {
 	case answer != nil && conclusive(answer):
 		s.down.Store(0)
-		s.stale.put(key, answer)
+		s.remember(key, answer)
 		return readdress(answer, query, question)
 	case answer == nil && asked && ctx.Err() == nil:
 		s.down.Store(time.Now().Add(holdDown).UnixNano())
@@ -79,8 +79,8 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 // cachedAnswer returns the servers' last answer, or nil. It may have been fetched over TCP or for another client, so it is truncated if it
 // exceeds this client's UDP size.
 func (s *Stub) cachedAnswer(query []byte, key string, question int, tcp bool) []byte {
-	answer := s.stale.get(key)
-	if answer == nil {
+	answer, ok := s.stale.Get(key)
+	if !ok {
 		return nil
 	}
 	var q zone.Query

@@ -3,7 +3,6 @@ package stub
 import (
 	"net"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -161,25 +160,18 @@ func TestDeadUpstreams(t *testing.T) {
 	}
 }
 
-// TestWithoutOptions: only the options of a final OPT record are taken; an answer with another is not remembered.
+// TestWithoutOptions: a remembered answer loses the options of its OPT record, wherever that is, and nothing else.
 func TestWithoutOptions(t *testing.T) {
 	q := withCookie(4096, "0123456789abcdef")
 	r := says("192.0.2.1")(q)
 	r.Ns = []dns.RR{&dns.NS{Hdr: dns.RR_Header{Name: "p.internal.", Rrtype: dns.TypeNS, Class: dns.ClassINET, Ttl: 5}, Ns: "ns.p.internal."}}
 	r.Compress = true
-	plain := packed(t, r)
-	if got := withoutOptions(slices.Concat(plain, []byte("behind"))); string(got) != string(plain) {
-		t.Error("an answer without OPT record changes")
-	}
-	opt := q.IsEdns0()
-	r.Extra = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: "ns.p.internal.", Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(10, 0, 0, 1).To4()}, opt}
-	got := unpacked(t, withoutOptions(packed(t, r)))
-	opt.Option = nil
-	if got.String() != r.String() {
+	opt, s := q.IsEdns0(), caching(t)
+	r.Extra = []dns.RR{opt, &dns.A{Hdr: dns.RR_Header{Name: "ns.p.internal.", Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(10, 0, 0, 1).To4()}}
+	s.remember("key", packed(t, r))
+	got, _ := s.stale.Get("key")
+	opt.Option, r.Answer[0].Header().Ttl = nil, min(r.Answer[0].Header().Ttl, staleTTL)
+	if got := unpacked(t, got); got.String() != r.String() {
 		t.Errorf("%v, want %v", got, r)
-	}
-	slices.Reverse(r.Extra)
-	if withoutOptions(packed(t, r)) != nil {
-		t.Error("an OPT record before another is passed over")
 	}
 }

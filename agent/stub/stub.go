@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/dnsserver"
 	"github.com/provisionr/provisionr/dnsserver/zone"
@@ -37,8 +39,9 @@ type Config struct {
 type Stub struct {
 	cfg      Config
 	snapshot atomic.Pointer[snapshot]
-	stale    cache
-	calls    calls
+	// stale holds the servers' latest answers, which must not be changed.
+	stale *lru.Cache[string, []byte]
+	calls calls
 	// down is the end of the hold-down period, in Unix nanoseconds.
 	down atomic.Int64
 	// upstream is how many queries wait for upstreams.
@@ -67,7 +70,8 @@ func New(cfg Config) (*Stub, error) {
 	}
 	cfg.ServerTimeout = cmp.Or(cfg.ServerTimeout, time.Second)
 	cfg.UpstreamTimeout = cmp.Or(cfg.UpstreamTimeout, 3*time.Second)
-	s := &Stub{cfg: cfg, stale: newCache(), calls: calls{running: map[string]*call{}, questions: map[string]int{}}}
+	stale, _ := lru.New[string, []byte](maxCached) // The size is positive.
+	s := &Stub{cfg: cfg, stale: stale, calls: calls{running: map[string]*call{}, questions: map[string]int{}}}
 	s.snapshot.Store(&snapshot{})
 	return s, nil
 }

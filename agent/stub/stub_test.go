@@ -344,21 +344,31 @@ func TestParseUpstreams(t *testing.T) {
 	}
 }
 
+// caching returns a stub that does not run.
+func caching(t *testing.T) *Stub {
+	t.Helper()
+	s, err := New(Config{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 func TestCacheIsBounded(t *testing.T) {
-	c := newCache()
+	s := caching(t)
 	query, err := new(dns.Msg).SetQuestion("a.", dns.TypeA).Pack()
 	if err != nil {
 		t.Fatal(err)
 	}
 	answer := zone.Failure(nil, query, zone.NameError)
 	for i := range maxCached + 10 {
-		c.put(fmt.Sprint(i), answer)
+		s.remember(fmt.Sprint(i), answer)
 	}
-	if len(c.entries) != maxCached || c.order.Len() != maxCached || c.get("0") != nil || c.get(fmt.Sprint(maxCached)) == nil {
-		t.Errorf("%d entries", len(c.entries))
+	if s.stale.Len() != maxCached || s.stale.Contains("0") || !s.stale.Contains(fmt.Sprint(maxCached)) {
+		t.Errorf("%d entries", s.stale.Len())
 	}
-	c.put("large", slices.Concat(answer, make([]byte, maxEntry)))
-	if c.get("large") != nil {
+	s.remember("large", slices.Concat(answer, make([]byte, maxEntry)))
+	if s.stale.Contains("large") {
 		t.Error("a large answer is remembered")
 	}
 }
@@ -380,8 +390,11 @@ func FuzzAnswers(f *testing.F) {
 		answer := append(slices.Clone(query[:end]), records...)
 		answer[2], answer[3] = flags|0x80, code
 		copy(answer[6:headerSize], counts)
-		c := newCache()
-		c.put(key, answer)
+		s := caching(t)
+		s.remember(key, answer)
+		if cached, ok := s.stale.Get(key); ok {
+			readdress(cached, query, question)
+		}
 		if out := readdress(answer, query, question); len(out) != len(answer) {
 			t.Error("another length")
 		}

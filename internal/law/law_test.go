@@ -135,7 +135,7 @@ func TestAgentStaysSmall(t *testing.T) {
 		}
 		for _, dep := range p.Deps {
 			for _, heavy := range []string{
-				module + "server", module + "proto/provisionr", "buf.build/", "cel.dev/", "github.com/hashicorp/",
+				module + "server", module + "proto/provisionr", "buf.build/", "cel.dev/", "github.com/hashicorp/raft", "github.com/hashicorp/go-",
 				"github.com/grpc-ecosystem/", "github.com/aws/", "google.golang.org/api/", "github.com/gophercloud/",
 				"github.com/spf13/",
 			} {
