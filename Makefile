@@ -221,7 +221,7 @@ bench-raft: prerequisites build ## Measure writes and failover beside etcd, and 
 	@tools/bench-raft
 
 .PHONY: bench-dns
-bench-dns: prerequisites build ## Measure the DNS server beside NSD, Knot and CoreDNS, and how soon changes are answered (root, long)
+bench-dns: prerequisites build ## Measure the DNS server beside NSD and Knot, and how soon changes are answered (root, long)
 	@tools/bench-dns/run
 
 .PHONY: bench-launch

@@ -116,7 +116,6 @@ const (
 	addressOf kind = iota
 	pointerOf
 	missing
-	kinds
 )
 
 // typeA, typePTR, typeSOA and typeOPT are record types (RFC 1035, RFC 6891).

@@ -26,11 +26,9 @@ type load struct {
 	port    int
 	queries []query
 	length  time.Duration
-	// rate of queries in a second, sent whatever comes back. Zero sends as fast as answers come.
-	rate float64
-	// cpu to stay on, or -1.
+	// cpu to stay on.
 	cpu int
-	// sample is after how many answers one is read whole; 0 takes answers for what they are, as the echo's.
+	// sample is after how many answers one is read whole.
 	sample int
 }
 
@@ -38,8 +36,6 @@ type load struct {
 type outcome struct {
 	answered, lost int
 	took           time.Duration
-	// latency is counted with a rate only, from when the query was due.
-	latency histogram
 }
 
 func (o *outcome) perSecond() float64 { return float64(o.answered) / o.took.Seconds() }
@@ -92,12 +88,7 @@ func (l load) run() (*outcome, error) {
 		g.lanes = append(g.lanes, n)
 	}
 	g.begin = time.Now()
-	var err error
-	if l.rate > 0 {
-		err = g.open()
-	} else {
-		err = g.closed()
-	}
+	err := g.saturate()
 	g.took = time.Since(g.begin)
 	if err == nil && g.answered == 0 {
 		err = errSilent
@@ -105,105 +96,57 @@ func (l load) run() (*outcome, error) {
 	return &g.outcome, err
 }
 
-// stayOn has this thread run on one processor, or on all.
+// stayOn has this thread run on one processor.
 func stayOn(cpu int) error {
 	var set unix.CPUSet
-	for i := range runtime.NumCPU() {
-		if cpu < 0 || cpu == i {
-			set.Set(i)
-		}
-	}
+	set.Set(cpu)
 	if err := unix.SchedSetaffinity(0, &set); err != nil {
 		return fmt.Errorf("cannot stay on processor %d: %w", cpu, err)
 	}
 	return nil
 }
 
-// closed keeps all slots busy.
-func (g *generator) closed() error {
+// saturate keeps all slots busy. It never sleeps: waking it would be work of the server's.
+func (g *generator) saturate() error {
 	for now := time.Duration(0); now < g.length; now = time.Since(g.begin) {
-		moved := 0
 		for _, n := range g.lanes {
-			got, err := g.collect(n)
-			if err != nil {
+			if err := g.collect(n); err != nil {
 				return err
 			}
-			moved += got + g.fill(n, len(n.free), now, 0)
-		}
-		// With a processor of its own it never sleeps: waking it would be work of the server's.
-		if moved == 0 && g.cpu < 0 {
-			g.wait()
+			g.fill(n, now)
 		}
 		g.expire(now)
 	}
 	return nil
 }
 
-// open sends at the rate and looks for answers meanwhile, without ever sleeping.
-func (g *generator) open() error {
-	gap := time.Duration(float64(time.Second) / g.rate)
-	due, now := time.Duration(0), time.Duration(0)
-	for due < g.length && now < 2*g.length {
-		for _, n := range g.lanes {
-			if _, err := g.collect(n); err != nil {
-				return err
-			}
-			now = time.Since(g.begin)
-			if count := min(int((now-due)/gap), window/4); count > 0 {
-				// Where no slot is free the queries stay due, and their wait counts.
-				due += time.Duration(g.fill(g.roomiest(), count, due, gap)) * gap
-			}
-		}
-		g.expire(now)
+// fill sends a query for each free slot.
+func (g *generator) fill(n *lane, now time.Duration) {
+	if len(n.free) == 0 {
+		return
 	}
-	return nil
-}
-
-func (g *generator) roomiest() *lane {
-	best := g.lanes[0]
-	for _, n := range g.lanes {
-		if len(n.free) > len(best.free) {
-			best = n
-		}
-	}
-	return best
-}
-
-// fill sends as many queries as are wanted and have slots, each due gap after the one before, and returns how many.
-func (g *generator) fill(n *lane, want int, due, gap time.Duration) int {
-	count := min(want, len(n.free))
-	if count == 0 {
-		return 0
-	}
-	for i, slot := range n.free[len(n.free)-count:] {
+	for i, slot := range n.free {
 		f := &n.flights[slot]
 		f.id += window
-		f.query, f.since = int32((g.next+i)%len(g.queries)), due+time.Duration(i)*gap
+		f.query, f.since = int32((g.next+i)%len(g.queries)), now
 		packet := g.queries[f.query].packet
 		packet[0], packet[1] = byte(f.id>>8), byte(f.id)
 		n.put(i, packet)
 	}
-	sent := n.send(count)
-	first := len(n.free) - count
-	for _, slot := range n.free[first : first+sent] {
+	sent := n.send(len(n.free))
+	for _, slot := range n.free[:sent] {
 		n.flights[slot].busy = true
 	}
-	n.free = append(n.free[:first], n.free[first+sent:]...)
+	n.free = append(n.free[:0], n.free[sent:]...)
 	g.next = (g.next + sent) % len(g.queries)
-	return sent
 }
 
 // collect takes what has come on a lane.
-func (g *generator) collect(n *lane) (int, error) {
-	count := n.receive()
-	if count == 0 {
-		return 0, nil
-	}
-	now := time.Since(g.begin)
-	for i := range count {
+func (g *generator) collect(n *lane) error {
+	for i := range n.receive() {
 		answer := n.packet(i)
 		if len(answer) < header {
-			return 0, errCut
+			return errCut
 		}
 		id := uint16(answer[0])<<8 | uint16(answer[1])
 		f := &n.flights[id%window]
@@ -212,22 +155,16 @@ func (g *generator) collect(n *lane) (int, error) {
 			continue
 		}
 		if err := g.judge(&g.queries[f.query], answer); err != nil {
-			return 0, fmt.Errorf("an answer to query %x is wrong: %w", g.queries[f.query].packet, err)
+			return fmt.Errorf("an answer to query %x is wrong: %w", g.queries[f.query].packet, err)
 		}
 		f.busy = false
 		n.free = append(n.free, id%window)
 		g.answered++
-		if g.rate > 0 {
-			g.latency.add(now - f.since)
-		}
 	}
-	return count, nil
+	return nil
 }
 
 func (g *generator) judge(q *query, answer []byte) error {
-	if g.sample == 0 {
-		return nil
-	}
 	if g.seen++; g.seen%g.sample == 0 {
 		return check(q, answer)
 	}
@@ -239,16 +176,6 @@ func (g *generator) judge(q *query, answer []byte) error {
 		return fmt.Errorf("its code is %d, not %d", code, want)
 	}
 	return nil
-}
-
-// wait sleeps until something comes, for 20 ms at most.
-func (g *generator) wait() {
-	var fds [sockets]unix.PollFd
-	for i, n := range g.lanes {
-		fds[i] = unix.PollFd{Fd: int32(n.fd), Events: unix.POLLIN}
-	}
-	// An interrupted wait is a short one.
-	_, _ = unix.Poll(fds[:], 20)
 }
 
 // expire gives up what has no answer for long. It looks only now and then.

@@ -20,12 +20,10 @@ type process struct {
 	ended chan error
 }
 
-// start runs a command, on one processor where cpu is one. What it says goes to the file log. It dies with the thread that
+// start runs a command on one processor. What it says goes to the file log. It dies with the thread that
 // starts it: that must be locked.
 func start(log string, cpu int, env []string, args ...string) (*process, error) {
-	if cpu >= 0 {
-		args = append([]string{"taskset", "-c", strconv.Itoa(cpu)}, args...)
-	}
+	args = append([]string{"taskset", "-c", strconv.Itoa(cpu)}, args...)
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err

@@ -14,20 +14,17 @@ type server struct {
 	name string
 	port int
 	*process
-	// sample of its answers to read whole, as in load.
-	sample int
 }
 
-// stage is where servers are started: with so many hosts, on one processor or on all.
+// stage is where servers are started: with so many hosts, on one processor.
 type stage struct {
 	dir   string
 	hosts hosts
 	// ports of our server, which stay: API, agents, members, DNS.
 	ports [4]int
-	// cpu of the servers, or -1, and how many threads each may use to answer.
-	cpu, threads int
-	// programs that were built.
-	provisionr, echo, coredns string
+	cpu   int
+	// provisionr is our program.
+	provisionr string
 }
 
 // path of a file in the stage's directory, which is made where missing.
@@ -62,7 +59,7 @@ func (s stage) serve(name, text string, port int, command ...string) (*server, e
 		command[i] = strings.ReplaceAll(command[i], "%s", file)
 	}
 	p, err := start(s.path(name, "log"), s.cpu, nil, command...)
-	return &server{name: name, port: port, process: p, sample: sampled}, err
+	return &server{name: name, port: port, process: p}, err
 }
 
 // nsd answers with as few records as ours, limits no rates, and has the larger buffer that it does not take by itself.
@@ -73,7 +70,7 @@ func (s stage) nsd() (*server, error) {
 	}
 	text := fmt.Sprintf(`server:
 	ip-address: 127.0.0.1@%d
-	server-count: %d
+	server-count: 1
 	reuseport: yes
 	minimal-responses: yes
 	rrl-ratelimit: 0
@@ -88,7 +85,7 @@ func (s stage) nsd() (*server, error) {
 	verbosity: 0
 remote-control:
 	control-enable: no
-`, port, s.threads, s.path("nsd"), s.path("nsd", "pid"), s.path("nsd", "xfrd"), s.path("nsd"), s.path("nsd", "list"))
+`, port, s.path("nsd"), s.path("nsd", "pid"), s.path("nsd", "xfrd"), s.path("nsd"), s.path("nsd", "list"))
 	return s.serve("nsd", text+s.each("zone:\n\tname: %q\n\tzonefile: %q\n"), port, "nsd", "-d", "-c", "%s")
 }
 
@@ -101,7 +98,7 @@ func (s stage) knot() (*server, error) {
 	text := fmt.Sprintf(`server:
     rundir: %q
     listen: 127.0.0.1@%d
-    udp-workers: %d
+    udp-workers: 1
     tcp-workers: 1
     background-workers: 1
 log:
@@ -114,7 +111,7 @@ template:
     zonefile-sync: -1
     zonefile-load: whole
     journal-content: none
-`, s.path("knot", "run"), port, s.threads, s.path("knot", "db"))
+`, s.path("knot", "run"), port, s.path("knot", "db"))
 	if err := os.MkdirAll(s.path("knot", "run"), 0o755); err != nil {
 		return nil, err
 	}
@@ -123,29 +120,6 @@ template:
 		zones = "zone:\n" + zones
 	}
 	return s.serve("knot", text+zones, port, "knotd", "-c", "%s")
-}
-
-func (s stage) coreDNS() (*server, error) {
-	port, err := freePort()
-	if err != nil {
-		return nil, err
-	}
-	zones := s.each(fmt.Sprintf("%%s:%d {\n\tbind 127.0.0.1\n\tfile %%s {\n\t\treload 0\n\t}\n}\n", port))
-	return s.serve("coredns", zones, port, s.coredns, "-conf", "%s")
-}
-
-// limit starts the echo, whose answers are as many octets longer than the queries as those of a server.
-func (s stage) limit(beyond [kinds]int) (*server, error) {
-	port, err := freePort()
-	if err != nil {
-		return nil, err
-	}
-	e, err := s.serve("echo", "", port, s.echo, fmt.Sprint(port), fmt.Sprint(s.threads),
-		fmt.Sprint(beyond[addressOf]), fmt.Sprint(beyond[pointerOf]), fmt.Sprint(beyond[missing]))
-	if err == nil {
-		e.sample = 0
-	}
-	return e, err
 }
 
 // ours begins or continues a cluster of one member on loopback, whose data stays in the stage's directory. Nothing is switched off;
@@ -158,7 +132,7 @@ func (s stage) ours() (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &server{name: "provisionr", port: s.ports[3], process: p, sample: sampled}
+	o := &server{name: "provisionr", port: s.ports[3], process: p}
 	err = p.await("it serves", func() bool {
 		_, err := os.Stat(filepath.Join(data, "ready"))
 		return err == nil
