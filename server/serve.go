@@ -118,7 +118,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: s.providers, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
-		Firewall: planner.FirewallOf, Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
+		Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
 		RebootTimeout: planner.RebootDeadline, VpnNodes: desired.VpnNodes,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})

@@ -12,7 +12,7 @@ import (
 // TestPure checks that the packages which decide and explain have no I/O, clock or randomness, and stand only on each other and on
 // the values of a few more.
 func TestPure(t *testing.T) {
-	pure := []string{"server/poolview", "server/change", "server/reach", "server/plan", "server/why", "server/reconcile/planner", "server/fsm/rules"}
+	pure := []string{"server/poolview", "server/change", "server/reach", "server/plan", "server/why", "server/watch", "server/reconcile/planner", "server/fsm/rules"}
 	given := append([]string{"server/state", "server/dnszone", "server/provider", "server/scaling"}, pure...)
 	impure := regexp.MustCompile(`"(os|os/\w+|net/http|syscall|log/slog|(crypto|math)/rand.*|google.golang.org/grpc.*)"|net\.(Dial|Listen|Lookup)|time\.(Now|Since|Until|Sleep)\(|timestamppb\.Now\(`)
 	for _, p := range packages(t) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -53,7 +54,7 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 // adoptable returns an error unless the machine is a static one that is waiting to join.
 func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
-	if kind := kindOf(snapshot, m); kind != "static" {
+	if kind := spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider())); kind != "static" {
 		return errs.New(errs.Unsupported, "cannot adopt %s: its provider %s is of kind %s", slot, m.GetSpec().GetProvider(), kind).
 			WithHint("adoption requires a provider of kind static: see docs/providers.md")
 	}
@@ -107,4 +108,13 @@ func (a Adoption) command() string {
 		"curl -fsS --insecure --pinnedpubkey", text.ShellQuote("sha256//" + a.Pin),
 		"-H", text.ShellQuote(boot.TokenHeader + ": " + a.Token), text.ShellQuote(a.URL), "| sudo sh",
 	}, " ")
+}
+
+// usableAddress reports whether a machine can use the address: it is in range, and neither the gateway nor either end.
+func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
+	cidr, err := netip.ParsePrefix(n.GetCidr())
+	if err != nil || !cidr.Contains(a) || a == cidr.Masked().Addr() || a.String() == n.GetGateway() {
+		return false
+	}
+	return !a.Is4() || cidr.Contains(a.Next()) || cidr.Bits() > 30
 }

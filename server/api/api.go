@@ -20,8 +20,10 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
-	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/inquiry"
+	"github.com/provisionr/provisionr/server/rest"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/watch"
 )
 
 // Bounds of the API.
@@ -53,7 +55,7 @@ type Syncer interface {
 type Snapshots interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
-	Removals(after uint64, until *state.Snapshot) ([]state.Removal, bool)
+	watch.History
 }
 
 // Raft is the cluster of servers.
@@ -125,13 +127,11 @@ type Config struct {
 	Archive   Archive
 	Agents    Agents
 	Consoles  Consoles
-	Providers Providers
+	Providers inquiry.Providers
 	// Seed returns the server addresses and pins for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// Adoption returns the location of a static machine's join script.
 	Adoption func(*state.Snapshot, *provisionrv1.Machine) (Adoption, error)
-	// Firewall returns the rules of a pool's security group. Default: plans omit security groups.
-	Firewall func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Network) provider.Firewall
 	// Future is the state as it would be after the caller's command. An error says why the command would be refused.
 	Future func(caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
 	// Preview is the desired state of a machine at a snapshot.
@@ -192,13 +192,15 @@ func New(c Config) (*API, error) {
 	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.unary), grpc.StreamInterceptor(chain.stream)}
 	a := &API{config: c, grpc: grpc.NewServer(options...)}
 	a.direct = grpc.NewServer(append(options, a.directOptions()...)...)
-	loopback := newLoopback(chain)
+	loopback := rest.NewLoopback(chain.unary, chain.stream)
 	register(registrars{a.grpc, a.direct, loopback}, b)
 	memberv1.RegisterJoinServiceServer(a.grpc, &joinService{base: b})
 	if c.SignIn != nil {
 		provisionrv1.RegisterSignInServiceServer(a.grpc, c.SignIn)
 	}
-	gateway, err := newGateway(loopback)
+	gateway, err := rest.NewGateway(rest.Config{
+		Door: c.Door, Services: loopback, Headers: []string{ifMatch, ifNoneMatch, idempotencyKey}, MaxRequest: MaxRequest, MaxEvents: maxEvents,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +208,7 @@ func New(c Config) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.handler = a.routes(gateway, console)
+	a.handler = a.routes(b, gateway, console)
 	return a, nil
 }
 

@@ -14,12 +14,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/inquiry"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // base is what all services share.
 type base struct {
 	Config
+	desk     *inquiry.Desk
 	pools    *tracker
 	machines *tracker
 	// watches has one token for each watch that runs.
@@ -29,6 +31,7 @@ type base struct {
 func newBase(c Config) *base {
 	return &base{
 		Config: c,
+		desk:   &inquiry.Desk{Providers: c.Providers, Seed: c.Seed},
 		// A pool's status is derived from its machines.
 		pools:    &tracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
 		machines: &tracker{state: c.State, tables: []state.Table{state.TableMachines}},

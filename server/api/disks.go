@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -12,26 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// diskName returns a kept disk's name: PROVIDER/ID.
-func diskName(providerName string, d *provisionrv1.KeptDisk) string {
-	return providerName + "/" + d.GetId()
-}
-
-// keptDisks returns the audit entries for kept disks.
-func keptDisks(providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
-	var entries []*provisionrv1.AuditEntry
-	for _, d := range disks {
-		what := "root disk"
-		if d.GetNumber() > 0 {
-			what = fmt.Sprintf("disk %d", d.GetNumber())
-		}
-		entries = append(entries, &provisionrv1.AuditEntry{
-			Machine: d.GetMachine(), Slot: d.GetSlot(), ProviderId: diskName(providerName, d),
-			State: fmt.Sprintf("%s, %d GiB", what, d.GetSizeGib()), Verdict: verdictKept,
-		})
-	}
-	return entries
-}
+// diskTimeout bounds the search for a kept disk and its deletion.
+const diskTimeout = time.Minute
 
 // deleteDisk deletes a kept disk and records an event.
 func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
@@ -43,11 +26,11 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	if snapshot.Provider(providerName) == nil {
 		return nil, notFound("provider", providerName)
 	}
-	p, err := s.providerOf(ctx, snapshot, providerName)
+	p, err := s.desk.Provider(ctx, snapshot, providerName)
 	if err != nil {
 		return nil, diskError(req.Name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
 	disks, err := provider.KeptDisks(ctx, p, "")
 	if err != nil {

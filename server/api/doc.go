@@ -1,7 +1,7 @@
 // Package api serves gRPC, REST and the web console on one TLS port.
 //
-// REST calls are translated by grpc-gateway and passed in-process (loopback.go) to the same services and interceptors as
-// gRPC calls. Both are authenticated once, at the HTTP layer, by package auth.
+// Package rest translates REST calls and passes them in-process to the same services and interceptors as gRPC calls.
+// Both are authenticated once, at the HTTP layer, by package auth.
 //
 //	/PACKAGE.SERVICE/METHOD   gRPC
 //	/v1/...                   REST, described at /docs, /openapi.yaml and /openapi.json
@@ -13,7 +13,6 @@
 // A write proposes a command to the Raft log; this package never changes the state directly. State rows are shared and must
 // not be modified.
 //
-// A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. A watch compares snapshots instead of
-// queueing changes, so a slow client skips intermediate states and uses no extra memory. Exec and verify contact at most
+// A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. Exec and verify contact at most
 // [FanOut] machines at a time.
 package api

@@ -96,11 +96,6 @@ func (s *sender[T]) send(r *T) error {
 	return err
 }
 
-// validHead returns the first bytes of a text, as UTF-8.
-func validHead(s string, most int) string {
-	return strings.ToValidUTF8(s[:min(len(s), most)], "\uFFFD")
-}
-
 // validTail returns the last bytes of a text, as UTF-8, which a protobuf string must be.
 func validTail(s string, most int) string {
 	if len(s) > most {

@@ -30,7 +30,6 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/fsm"
-	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -182,8 +181,7 @@ func newCluster(t *testing.T) *cluster {
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
 		Records:   func(*state.Snapshot) []*provisionrv1.Record { return nil },
 		ZoneKeys:  fakeZoneKeys{},
-		Providers: &c.clouds, Adoption: anyAdoption, Firewall: planner.FirewallOf,
-		Seed:   func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
+		Providers: &c.clouds, Adoption: anyAdoption, Seed: func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
 		Future: c.future, Preview: preview, AgentProgram: agentProgram,
 		Fault:   func() error { return c.fault },
 		Version: "v0", Logger: logger,

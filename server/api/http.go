@@ -14,21 +14,19 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/alpn"
-	"github.com/provisionr/provisionr/server/apidocs"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/rest"
 )
 
 // Handler serves all of port 7443. Its connections must be TLS ones that ask for client certificates.
 func (a *API) Handler() http.Handler { return a.handler }
 
-func (a *API) routes(gateway, console http.Handler) http.Handler {
-	rest := a.config.Door.Handler(notCrossOrigin(gateway))
+func (a *API) routes(b *base, gateway, console http.Handler) http.Handler {
 	rpc := a.config.Door.Handler(a.grpc)
 	mux := http.NewServeMux()
-	mux.Handle("/v1/", negotiateProblems(rest))
-	mux.Handle("GET /rundeck/nodes", a.config.Door.Handler(http.HandlerFunc(a.nodes)))
+	mux.Handle("/v1/", gateway)
+	mux.Handle("GET /rundeck/nodes", a.config.Door.Handler(rest.Nodes(b.read)))
 	for pattern, handler := range a.config.Routes {
 		mux.Handle(pattern, a.config.Door.Handler(handler))
 	}
@@ -36,8 +34,7 @@ func (a *API) routes(gateway, console http.Handler) http.Handler {
 	mux.HandleFunc("GET /readyz", a.ready)
 	mux.Handle("/boot/", a.config.Boot)
 	mux.HandleFunc("GET /healthz", a.health)
-	mux.HandleFunc("GET /openapi.json", openAPI)
-	apidocs.Register(mux)
+	rest.RegisterReference(mux)
 	mux.Handle("/", console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r = a.withRequestContext(r); auth.IsGRPC(r) {
@@ -55,15 +52,6 @@ func (a *API) withRequestContext(r *http.Request) *http.Request {
 	return r.WithContext(a.config.RequestContext(r))
 }
 
-// notCrossOrigin keeps other sites' pages from acting with the client certificate of the browser that shows them.
-func notCrossOrigin(next http.Handler) http.Handler {
-	p := http.NewCrossOriginProtection()
-	p.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a cross-origin request"))
-	}))
-	return p.Handler(next)
-}
-
 // health answers 200 when this server has a cluster's state, knows a leader and can write, else 503.
 func (a *API) health(w http.ResponseWriter, _ *http.Request) {
 	switch fault := a.config.Fault(); {
@@ -78,11 +66,6 @@ func (a *API) health(w http.ResponseWriter, _ *http.Request) {
 		// A failure to write means that the client is gone.
 		_, _ = w.Write([]byte("ok\n"))
 	}
-}
-
-func openAPI(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(provisionrv1.OpenAPI())
 }
 
 // Bounds of a connection.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/inquiry"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -122,6 +122,15 @@ func request(ctx context.Context, before, after *state.Snapshot) plan.Request {
 	return plan.Request{Before: before, After: after, Now: time.Now(), Sees: func(pool string) bool { return auth.Sees(ctx, pool) }}
 }
 
+// ask has the providers check the changes. See [inquiry.Desk.Check].
+func (s *manifestService) ask(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) error {
+	try := func(other []*provisionrv1.Object) error {
+		_, err := s.Future(auth.CallerOf(ctx), applyObjects(snapshot, other))
+		return err
+	}
+	return s.desk.Check(ctx, inquiry.Manifest{Request: request(ctx, snapshot, after), Objects: objects, Changes: changes, Try: try})
+}
+
 // applyObjects is the command that applies what a manifest holds.
 func applyObjects(snapshot *state.Snapshot, objects []*provisionrv1.Object) *raftlogv1.Command {
 	objects = spec.FitContainers(objects, snapshot.Provider)
@@ -187,14 +196,8 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 	if err := own(snapshot, objects); err != nil {
 		return nil, err
 	}
-	for _, o := range objects {
-		keepOldDefaults(snapshot, o)
-	}
-	objects, err := withSizes(snapshot, spec.FitContainers(objects, snapshot.Provider))
+	objects, err := plan.Complete(ctx, snapshot, objects)
 	if err != nil {
-		return nil, err
-	}
-	if err := spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}); err != nil {
 		return nil, err
 	}
 	for _, o := range objects {
@@ -210,35 +213,4 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 		}
 	}
 	return objects, nil
-}
-
-// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically.
-func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
-	objects = slices.Clone(objects)
-	for i, o := range objects {
-		wanted := o.GetPool().GetSpec()
-		size := state.SizeAfterApply(snapshot.Pool(spec.Name(o)), wanted)
-		if !wanted.GetKeepSize() && size == wanted.GetSize() {
-			continue
-		}
-		if level := snapshot.FeatureLevel(); level < state.LevelWholeRequest {
-			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %d", spec.Name(o), level).
-				WithHint("give spec.size, or upgrade all servers: the feature level follows")
-		}
-		o = proto.CloneOf(o)
-		o.GetPool().Spec.KeepSize, o.GetPool().Spec.Size = false, size
-		objects[i] = o
-	}
-	return objects, nil
-}
-
-// knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
-func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
-	return func(kind, name string) bool {
-		if kind == "Zone" {
-			// Avoid decoding the zone's records for every reference.
-			return snapshot.Zone(name) != nil
-		}
-		return snapshot.Object(kind, name) != nil
-	}
 }

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"encoding/json"
 	"testing"
 
+	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
@@ -19,7 +21,10 @@ func TestNodeIsTheHolderOfItsSlot(t *testing.T) {
 		c.ok(err)
 	}
 	c.phase(heir, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
-	if got := nodesOf(c.store.Read(), "")["web-1"]["provisionr:id"]; got != holder {
+	_, body := c.request(c.web(c.cert(pki.User, "admin")), "GET", "/rundeck/nodes", "")
+	var nodes map[string]map[string]string
+	c.ok(json.Unmarshal(body, &nodes))
+	if got := nodes["web-1"]["provisionr:id"]; got != holder {
 		t.Errorf("web-1 is %q, want %q", got, holder)
 	}
 }

@@ -1,17 +1,14 @@
 package api
 
 import (
-	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 func twoChoices() *provisionrv1.Offer {
@@ -161,17 +158,4 @@ func TestPlanOfNewProvider(t *testing.T) {
 	if w := plan.Changes[2].Warnings; len(w) != 1 || !strings.Contains(w[0], "not applied yet") {
 		t.Errorf("%v", plan.Changes[2])
 	}
-}
-
-// A provider that does not answer leaves a plan without its part, after a bounded time.
-func TestSilentProvider(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := &inquiry{snapshot: state.New().Read(), change: &provisionrv1.Change{Name: "web"}, pool: poolAt("web", 1, "amazon").GetPool()}
-		ctx, cancel := context.WithTimeout(t.Context(), askTimeout)
-		defer cancel()
-		q.resolve(ctx, &fakeCloud{}, nil)
-		if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "did not answer within 15s") || len(q.change.Errors) > 0 {
-			t.Errorf("%v", q.change)
-		}
-	})
 }

@@ -119,7 +119,7 @@ func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	if strings.HasSuffix(r.URL.Path, "watch") {
-		r.Header.Set("Accept", eventStream)
+		r.Header.Set("Accept", "text/event-stream")
 		w = endAtFlush{w, cancel}
 	}
 	r.TLS = &tls.ConnectionState{}

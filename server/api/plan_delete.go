@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/plan"
@@ -24,7 +25,7 @@ func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Sna
 			return nil, err
 		}
 		if tableOf[d.Kind] == "" {
-			return nil, errs.New(errs.Invalid, "cannot plan the deletion of a %q", validHead(d.Kind, 63)).WithHint("spell the kind as in a manifest, such as Pool")
+			return nil, errs.New(errs.Invalid, "cannot plan the deletion of a %q", text.Head(d.Kind, 63)).WithHint("spell the kind as in a manifest, such as Pool")
 		}
 		o := snapshot.Object(d.Kind, d.Name)
 		if o == nil {

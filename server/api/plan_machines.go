@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
@@ -137,8 +138,8 @@ func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p 
 func resourcePlans(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
 	for i, d := range said {
 		r := &provisionrv1.ResourcePlan{
-			Resource: validTail(d.GetResource(), maxDiff), Diff: validHead(d.GetDiff(), maxDiff), Error: validHead(d.GetError(), maxDiff),
-			Interrupts: validHead(d.GetInterrupts(), maxDiff),
+			Resource: validTail(d.GetResource(), maxDiff), Diff: text.Head(d.GetDiff(), maxDiff), Error: text.Head(d.GetError(), maxDiff),
+			Interrupts: text.Head(d.GetInterrupts(), maxDiff),
 		}
 		if i == maxResources || room.Add(-int64(len(r.Resource)+len(r.Diff)+len(r.Error)+len(r.Interrupts))) < 0 {
 			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(said)-i)})

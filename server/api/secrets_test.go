@@ -17,6 +17,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/watch"
 )
 
 func (c *cluster) setSecret(name, value string) error {
@@ -81,7 +82,7 @@ func TestSecretsAreSealedAndNeverShown(t *testing.T) {
 		}
 	}
 	for _, kind := range []string{"secrets"} {
-		if _, err := watchedKinds(&provisionrv1.WatchRequest{Kinds: []string{kind}}); !errs.Is(err, errs.Invalid) {
+		if _, err := watch.New(&provisionrv1.WatchRequest{Kinds: []string{kind}}, nil, nil); !errs.Is(err, errs.Invalid) {
 			t.Errorf("watch of %s: %v", kind, err)
 		}
 	}

@@ -22,7 +22,7 @@ type sseReader struct {
 }
 
 func (c restCaller) listen(path, id string) *sseReader {
-	resp := c.open("GET "+path, "Accept: "+eventStream, "Last-Event-ID: "+id)
+	resp := c.open("GET "+path, "Accept: "+"text/event-stream", "Last-Event-ID: "+id)
 	return &sseReader{restCaller: c, lines: bufio.NewScanner(resp.Body)}
 }
 
@@ -69,7 +69,7 @@ func TestWatchFollowsItsSelector(t *testing.T) {
 	watch.batch("+b")
 	c.commit(poolIn("a", "test", 0))
 	watch.batch("-a")
-	c.expect(400, "GET /v1/watch?fieldSelector=nothing", "Accept: "+eventStream)
+	c.expect(400, "GET /v1/watch?fieldSelector=nothing", "Accept: "+"text/event-stream")
 }
 
 func TestWatchResumesWithWhatItMissed(t *testing.T) {

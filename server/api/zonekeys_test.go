@@ -12,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/watch"
 )
 
 // fakeZoneKeys makes keys without cryptography.
@@ -101,7 +102,7 @@ func TestZoneKeysOverREST(t *testing.T) {
 	if status != http.StatusOK || len(r.Keys) != 1 || r.Keys[0].State != state.KeyActive || strings.Contains(string(body), "iphertext") {
 		t.Errorf("%d %s", status, body)
 	}
-	if _, err := watchedKinds(&provisionrv1.WatchRequest{Kinds: []string{"zone-keys"}}); !errs.Is(err, errs.Invalid) {
+	if _, err := watch.New(&provisionrv1.WatchRequest{Kinds: []string{"zone-keys"}}, nil, nil); !errs.Is(err, errs.Invalid) {
 		t.Errorf("watch of zone keys: %v", err)
 	}
 }

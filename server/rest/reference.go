@@ -1,6 +1,4 @@
-// Package apidocs serves the OpenAPI 3.1 document, which tools/protogen generates, and a reference page made from it. The page
-// has no scripts and loads nothing else.
-package apidocs
+package rest
 
 import (
 	"bytes"
@@ -17,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 var (
@@ -28,8 +27,13 @@ var (
 	style string
 )
 
-// Register adds /openapi.yaml and /docs to mux. Neither needs a caller: they say nothing about the cluster.
-func Register(mux *http.ServeMux) {
+// RegisterReference adds the OpenAPI 3.1 document, which tools/protogen generates, the Swagger 2 document and a reference page to mux.
+// None needs a caller: they say nothing about the cluster. The page has no scripts and loads nothing else.
+func RegisterReference(mux *http.ServeMux) {
+	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(provisionrv1.OpenAPI())
+	})
 	mux.HandleFunc("GET /openapi.yaml", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/yaml")
 		_, _ = w.Write(openAPI) // A failure means that the client is gone.

@@ -1,42 +1,26 @@
-package api
+package inquiry
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-const (
-	// askTimeout limits the provider calls for one pool.
-	askTimeout = 15 * time.Second
-	// maxAsked limits the concurrent inquiries.
-	maxAsked = 8
-)
-
-// Providers finds providers wherever they run.
-type Providers interface {
-	Provider(name string) (provider.Provider, error)
-	// Trial builds a provider from an object that is not applied yet. It fails with kind Unsupported if that would change a host.
-	Trial(object *provisionrv1.Provider) (provider.Provider, error)
-}
-
 // inquiry checks one pool, one network without a pool, or one provider's new settings with the provider.
 type inquiry struct {
-	base *base
+	desk *Desk
 	// snapshot and after are the state before and after the manifest, which holds the objects.
 	snapshot, after *state.Snapshot
 	objects         []*provisionrv1.Object
@@ -52,12 +36,23 @@ type inquiry struct {
 	kinds []errs.Kind
 }
 
-// ask adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
+// Manifest is a request to apply objects, with its plan.
+type Manifest struct {
+	plan.Request
+	// Changes has one entry for each of the Objects.
+	Objects []*provisionrv1.Object
+	Changes []*provisionrv1.Change
+	// Try returns the error with which the state machine would refuse other objects, or nil.
+	Try func([]*provisionrv1.Object) error
+}
+
+// Check adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
 // warning.
-func (b *base) ask(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) error {
+func (d *Desk) Check(ctx context.Context, m Manifest) error {
+	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
 	var pools, providers []*inquiry
 	for i, o := range objects {
-		q := &inquiry{base: b, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
+		q := &inquiry{desk: d, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
 		switch {
 		case changes[i].Action == plan.None:
 		case o.GetPool() != nil:
@@ -68,29 +63,15 @@ func (b *base) ask(ctx context.Context, snapshot, after *state.Snapshot, objects
 			providers = append(providers, q)
 		}
 	}
-	asked := slices.Concat(providers, pools, b.networks(pools, snapshot, objects, changes))
+	asked := slices.Concat(providers, pools, d.networks(pools, snapshot, objects, changes))
 	inParallel(asked, func(_ int, q *inquiry) {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		defer cancel()
 		q.run(ctx)
 	})
-	b.checkOverlaps(ctx, snapshot, objects, asked)
-	b.reviewUnchanged(ctx, snapshot, after, objects, changes)
+	checkOverlaps(ctx, m, asked)
+	d.reviewUnchanged(ctx, m)
 	return refusal(asked)
-}
-
-// inParallel calls f for all items, at most maxAsked at a time.
-func inParallel[T any](items []T, f func(int, T)) {
-	var running sync.WaitGroup
-	places := make(chan struct{}, maxAsked)
-	for i, item := range items {
-		places <- struct{}{}
-		running.Go(func() {
-			defer func() { <-places }()
-			f(i, item)
-		})
-	}
-	running.Wait()
 }
 
 // launches reports whether a line of a plan launches a machine.
@@ -103,8 +84,8 @@ func refusal(asked []*inquiry) error {
 	var texts []string
 	kind := errs.Exhausted
 	for _, q := range asked {
-		for i, text := range q.change.Errors {
-			texts = append(texts, fmt.Sprintf("%s %s: %s", strings.ToLower(q.change.Kind), q.change.Name, text))
+		for i, why := range q.change.Errors {
+			texts = append(texts, fmt.Sprintf("%s %s: %s", strings.ToLower(q.change.Kind), q.change.Name, why))
 			if q.kinds[i] != errs.Exhausted {
 				kind = errs.Invalid
 			}
@@ -113,8 +94,8 @@ func refusal(asked []*inquiry) error {
 	if len(texts) == 0 {
 		return nil
 	}
-	if len(texts) > maxViolations {
-		texts = append(texts[:maxViolations], "and more")
+	if len(texts) > text.MaxNamed {
+		texts = append(texts[:text.MaxNamed], "and more")
 	}
 	return errs.New(kind, "cannot apply: %s", strings.Join(texts, "; ")).
 		WithHint("run `provisionr plan` for details; nothing was changed")
@@ -174,10 +155,10 @@ func (q *inquiry) run(ctx context.Context) {
 func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider, error) {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name && !proto.Equal(p.GetSpec(), q.snapshot.Provider(name).GetSpec()) {
-			return q.base.Providers.Trial(p)
+			return q.desk.Providers.Trial(p)
 		}
 	}
-	return q.base.providerOf(ctx, q.snapshot, name)
+	return q.desk.Provider(ctx, q.snapshot, name)
 }
 
 // providerObject returns a provider from the manifest or else from the state.
@@ -258,7 +239,7 @@ func (q *inquiry) recordProviderError(name, what string, err error) {
 	case kind == provider.QuotaExceeded, kind == provider.NoCapacity:
 		q.warn("provider %s: %s", name, err)
 	case errors.Is(err, context.DeadlineExceeded):
-		q.warn("provider %s did not answer within %s: its %s are unknown", name, askTimeout, what)
+		q.warn("provider %s did not answer within %s: its %s are unknown", name, Timeout, what)
 	default:
 		q.warn("provider %s did not answer, so its %s are unknown: %s", name, what, err)
 	}
@@ -303,18 +284,4 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 		return c.GetZone()
 	})
 	return lines
-}
-
-// usableAddress reports whether a machine can use the address: it is in range, and neither the gateway nor either end.
-func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
-	cidr, err := netip.ParsePrefix(n.GetCidr())
-	if err != nil || !cidr.Contains(a) || a == cidr.Masked().Addr() || a.String() == n.GetGateway() {
-		return false
-	}
-	return !a.Is4() || cidr.Contains(a.Next()) || cidr.Bits() > 30
-}
-
-// kindOf returns the kind of a machine's provider, such as "static".
-func kindOf(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
-	return spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider()))
 }

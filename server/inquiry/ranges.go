@@ -1,4 +1,4 @@
-package api
+package inquiry
 
 import (
 	"context"
@@ -7,20 +7,19 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // networks returns an inquiry for each changed network that no pool's inquiry covers.
-func (b *base) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) []*inquiry {
+func (d *Desk) networks(pools []*inquiry, snapshot *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) []*inquiry {
 	var asked []*inquiry
 	for i, o := range objects {
 		n := o.GetNetwork()
 		if n == nil || changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
 			continue
 		}
-		asked = append(asked, &inquiry{base: b, snapshot: snapshot, objects: objects, change: changes[i], alone: n})
+		asked = append(asked, &inquiry{desk: d, snapshot: snapshot, objects: objects, change: changes[i], alone: n})
 	}
 	return asked
 }
@@ -42,7 +41,8 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 
 // checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
-func (b *base) checkOverlaps(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object, asked []*inquiry) {
+func checkOverlaps(ctx context.Context, m Manifest, asked []*inquiry) {
+	objects := m.Objects
 	resolved := slices.DeleteFunc(slices.Clone(asked), func(q *inquiry) bool { return q.completed == nil || len(q.change.Errors) > 0 })
 	try := func(networks ...*inquiry) error {
 		with := slices.Clone(objects)
@@ -51,7 +51,7 @@ func (b *base) checkOverlaps(ctx context.Context, snapshot *state.Snapshot, obje
 			with = slices.DeleteFunc(with, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
 			with = append(with, state.ObjectOf(q.completed))
 		}
-		_, err := b.Future(auth.CallerOf(ctx), applyObjects(snapshot, with))
+		err := m.Try(with)
 		if err == nil {
 			objects = with
 		}

@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"iter"
@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// namedRow is a stored object with a name and a version.
-type namedRow interface {
+// Row is a stored object with a name and a version.
+type Row interface {
 	proto.Message
 	GetMetadata() *provisionrv1.Metadata
 }
@@ -27,13 +27,13 @@ type watchedKind struct {
 	example  proto.Message
 	selector query.Selector
 	// rows is nil for events, which are appended and never change.
-	rows func(*state.Snapshot) iter.Seq[namedRow]
+	rows func(*state.Snapshot) iter.Seq[Row]
 }
 
-func kindIn[T namedRow](table state.Table, all func(*state.Snapshot) iter.Seq[T]) watchedKind {
+func kindIn[T Row](table state.Table, all func(*state.Snapshot) iter.Seq[T]) watchedKind {
 	var example T
-	return watchedKind{table: table, example: example, rows: func(s *state.Snapshot) iter.Seq[namedRow] {
-		return func(yield func(namedRow) bool) { all(s)(func(row T) bool { return yield(row) }) }
+	return watchedKind{table: table, example: example, rows: func(s *state.Snapshot) iter.Seq[Row] {
+		return func(yield func(Row) bool) { all(s)(func(row T) bool { return yield(row) }) }
 	}}
 }
 
@@ -71,17 +71,4 @@ func watchedKinds(req *provisionrv1.WatchRequest) ([]watchedKind, error) {
 		kinds = append(kinds, k)
 	}
 	return kinds, nil
-}
-
-// asListed returns a row as a list shows it.
-func asListed(snapshot *state.Snapshot, row namedRow) namedRow {
-	switch row := row.(type) {
-	case *provisionrv1.Pool:
-		return withStatus(snapshot, row)
-	case *provisionrv1.Zone:
-		return snapshot.WholeZone(row.GetMetadata().GetName())
-	case *provisionrv1.WorkflowRun:
-		return runSummary(row)
-	}
-	return row
 }

@@ -1,6 +1,7 @@
-package api
+package rest
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -17,25 +18,27 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// nodes serves the machines as a Rundeck node source of type url. Rundeck treats any response with status 200 as the complete
-// inventory, so every failure must have another status. It chooses its parser by the Content-Type alone.
-func (a *API) nodes(w http.ResponseWriter, r *http.Request) {
+// Nodes serves the machines of the state that it reads as a Rundeck node source of type url. Rundeck treats any response with status 200
+// as the complete inventory, so every failure must have another status. It chooses its parser by the Content-Type alone.
+type Nodes func(context.Context, provisionrv1.Consistency) (*state.Snapshot, error)
+
+func (read Nodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if auth.CallerOf(r.Context()).GetRole() < provisionrv1.Role_ROLE_VIEWER {
 		auth.WriteError(w, errs.New(errs.Denied, "cannot list machines: it needs the role viewer"))
 		return
 	}
-	if err := a.config.Syncer.Sync(r.Context(), provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
+	snapshot, err := read(r.Context(), provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
 		auth.WriteError(w, errs.New(errs.Unavailable, "cannot list all machines now: %w", err))
 		return
 	}
-	snapshot, pool := a.config.State.Read(), r.URL.Query().Get("pool")
+	pool := r.URL.Query().Get("pool")
 	if pool != "" && snapshot.Pool(pool) == nil {
-		auth.WriteError(w, notFound("pool", pool))
+		auth.WriteError(w, errs.New(errs.NotFound, "cannot find pool %q", pool))
 		return
 	}
 	list := nodesOf(snapshot, pool)
 	var body []byte
-	var err error
 	kind := "application/json"
 	switch format := r.URL.Query().Get("format"); format {
 	case "", "json":

@@ -1,4 +1,4 @@
-package api
+package rest
 
 import (
 	"bytes"
@@ -30,7 +30,7 @@ type manifestRequest interface {
 
 // readManifest decodes a REST request to plan or apply into req, and hands that to the gateway as the new body. The gateway alone
 // reads neither YAML nor ?wait=, and cannot tell an absent field from an empty one.
-func readManifest(local *loopback, r *http.Request, req manifestRequest) error {
+func readManifest(local *Loopback, r *http.Request, req manifestRequest) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return errs.New(errs.Invalid, "cannot read the request: %w", err)

@@ -1,4 +1,4 @@
-package api
+package inquiry
 
 import (
 	"cmp"
@@ -8,19 +8,19 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // firewall adds the changes of a pool's firewall group to its plan, including those that undo a change by hand.
 func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string, network *provisionrv1.Network) {
 	groups, ok := p.(provider.FirewallGroups)
-	if !ok || q.base.Firewall == nil {
+	if !ok {
 		return
 	}
-	was, wanted := q.base.firewallIn(q.snapshot, q.change.Name), q.base.Firewall(q.after, q.pool, network)
+	was, wanted := firewallIn(q.snapshot, q.change.Name), planner.FirewallOf(q.after, q.pool, network)
 	plan, err := groups.PlanFirewall(ctx, wanted)
 	if err != nil {
 		q.recordProviderError(name, "firewall group", err)
@@ -48,18 +48,19 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 }
 
 // firewallIn returns a pool's firewall group as a state has it. It is empty if the pool does not exist.
-func (b *base) firewallIn(s *state.Snapshot, name string) provider.Firewall {
+func firewallIn(s *state.Snapshot, name string) provider.Firewall {
 	pool := s.Pool(name)
-	if pool == nil || b.Firewall == nil {
+	if pool == nil {
 		return provider.Firewall{}
 	}
-	return b.Firewall(s, pool, s.NetworkOf(pool))
+	return planner.FirewallOf(s, pool, s.NetworkOf(pool))
 }
 
 // reviewUnchanged asks the providers about the pools that a manifest holds unchanged, and about other pools whose firewall group follows
 // from it. The latter are reported with the first change. All share one time limit, and none can make the apply fail.
-func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snapshot, objects []*provisionrv1.Object, changes []*provisionrv1.Change) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (d *Desk) reviewUnchanged(ctx context.Context, m Manifest) {
+	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	own := map[string]*provisionrv1.Change{}
 	var firstPool, first *provisionrv1.Change
@@ -85,11 +86,11 @@ func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snaps
 			if own[name].Action != plan.None {
 				continue
 			}
-		case cause == nil, ctx.Err() != nil, !auth.Sees(ctx, name), slices.Equal(b.firewallIn(snapshot, name).Rules, b.firewallIn(after, name).Rules):
+		case cause == nil, ctx.Err() != nil, !m.Sees(name), slices.Equal(firewallIn(snapshot, name).Rules, firewallIn(after, name).Rules):
 			continue
 		}
 		asked = append(asked, &inquiry{
-			base: b, snapshot: snapshot, after: after, objects: objects, pool: pool, change: &provisionrv1.Change{Name: name}, unchanged: true,
+			desk: d, snapshot: snapshot, after: after, objects: objects, pool: pool, change: &provisionrv1.Change{Name: name}, unchanged: true,
 		})
 	}
 	inParallel(asked, func(_ int, q *inquiry) { q.run(ctx) })
@@ -111,9 +112,9 @@ func (b *base) reviewUnchanged(ctx context.Context, snapshot, after *state.Snaps
 }
 
 // alteredGroups returns an audit entry for each rule by which a firewall group differs from its pool.
-func (b *base) alteredGroups(ctx context.Context, snapshot *state.Snapshot, name string, p provider.Provider) ([]*provisionrv1.AuditEntry, error) {
+func alteredGroups(ctx context.Context, snapshot *state.Snapshot, name string, p provider.Provider) ([]*provisionrv1.AuditEntry, error) {
 	groups, ok := p.(provider.FirewallGroups)
-	if !ok || b.Firewall == nil {
+	if !ok {
 		return nil, nil
 	}
 	present, err := groups.Firewalls(ctx)
@@ -134,7 +135,7 @@ func (b *base) alteredGroups(ctx context.Context, snapshot *state.Snapshot, name
 	entries, failures := make([][]*provisionrv1.AuditEntry, len(pools)), make([]error, len(pools))
 	inParallel(pools, func(i int, pool string) {
 		var plan provider.FirewallPlan
-		plan, failures[i] = groups.PlanFirewall(ctx, b.firewallIn(snapshot, pool))
+		plan, failures[i] = groups.PlanFirewall(ctx, firewallIn(snapshot, pool))
 		add := func(how string, rules []string) {
 			for _, rule := range rules {
 				entries[i] = append(entries[i], &provisionrv1.AuditEntry{ProviderId: "firewall/" + pool, State: how + rule, Verdict: verdictAltered})

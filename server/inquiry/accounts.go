@@ -1,4 +1,4 @@
-package api
+package inquiry
 
 import (
 	"context"
@@ -10,19 +10,6 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// providerOf returns a running provider, or an error of kind Conflict if it reaches another account than the recorded one.
-func (b *base) providerOf(ctx context.Context, snapshot *state.Snapshot, name string) (provider.Provider, error) {
-	p, err := b.Providers.Provider(name)
-	if err != nil || snapshot.Provider(name).GetStatus() == nil {
-		return p, err
-	}
-	account, err := provider.AccountOf(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	return p, state.WrongAccount(snapshot.Provider(name), account)
-}
-
 // checkAccount refuses settings with which a provider would reach another account than that of its machines. Without machines it may
 // move, and what stays behind is a loss.
 func (q *inquiry) checkAccount(ctx context.Context) {
@@ -33,11 +20,11 @@ func (q *inquiry) checkAccount(ctx context.Context) {
 		return
 	}
 	var account string
-	trial, err := q.base.Providers.Trial(q.resettled)
+	trial, err := q.desk.Providers.Trial(q.resettled)
 	if err == nil {
 		account, err = provider.AccountOf(ctx, trial)
 	}
-	if running, missing := q.base.Providers.Provider(name); err == nil && recorded == "" {
+	if running, missing := q.desk.Providers.Provider(name); err == nil && recorded == "" {
 		if err = missing; err == nil {
 			recorded, err = provider.AccountOf(ctx, running)
 		}
@@ -47,8 +34,8 @@ func (q *inquiry) checkAccount(ctx context.Context) {
 		q.warn("cannot tell whether provider %s would stay in its account: %s", name, err)
 	case account == recorded:
 	case machines == 0:
-		left, err := q.base.remainsAt(ctx, q.snapshot, name)
-		if what := left.describe(err); what != "" {
+		left, err := q.desk.RemainsAt(ctx, q.snapshot, name)
+		if what := left.Describe(err); what != "" {
 			q.change.Losses = append(q.change.Losses, fmt.Sprintf("it leaves behind in account %s: %s", recorded, what))
 		}
 	case !findsMachines(ctx, q.snapshot, name, trial):

@@ -1,4 +1,4 @@
-package api
+package rest
 
 import (
 	"context"
@@ -61,7 +61,7 @@ func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 }
 
 // eventsSSE serves WatchEvents as server-sent events.
-func eventsSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) error {
+func eventsSSE(local grpc.ClientConnInterface, maxEvents uint32, w http.ResponseWriter, r *http.Request) error {
 	req := &provisionrv1.ListEventsRequest{}
 	last, err := readSSERequest(r, req)
 	if err != nil {

@@ -1,4 +1,4 @@
-package api
+package rest
 
 import (
 	"context"
@@ -13,10 +13,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// loopback is an in-process grpc.ClientConnInterface for the gateway. Calls pass the same interceptors as external ones and keep their
-// context, so the caller's session is never serialized and cannot be forged.
-type loopback struct {
-	chain   *chain
+// Loopback is an in-process grpc.ClientConnInterface for the gateway and the console. Calls pass the same interceptors as external ones
+// and keep their context, so the caller's session is never serialized and cannot be forged.
+type Loopback struct {
+	unary   grpc.UnaryServerInterceptor
+	stream  grpc.StreamServerInterceptor
 	methods map[string]method
 	streams map[string]stream
 }
@@ -31,12 +32,13 @@ type stream struct {
 	desc grpc.StreamDesc
 }
 
-func newLoopback(c *chain) *loopback {
-	return &loopback{chain: c, methods: make(map[string]method), streams: make(map[string]stream)}
+// NewLoopback returns a Loopback without services.
+func NewLoopback(unary grpc.UnaryServerInterceptor, streaming grpc.StreamServerInterceptor) *Loopback {
+	return &Loopback{unary: unary, stream: streaming, methods: make(map[string]method), streams: make(map[string]stream)}
 }
 
 // RegisterService must be called before the first request.
-func (l *loopback) RegisterService(desc *grpc.ServiceDesc, impl any) {
+func (l *Loopback) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	for _, m := range desc.Methods {
 		l.methods["/"+desc.ServiceName+"/"+m.MethodName] = method{impl, m}
 	}
@@ -46,12 +48,12 @@ func (l *loopback) RegisterService(desc *grpc.ServiceDesc, impl any) {
 }
 
 // Invoke calls a unary method.
-func (l *loopback) Invoke(ctx context.Context, name string, args, reply any, _ ...grpc.CallOption) error {
+func (l *Loopback) Invoke(ctx context.Context, name string, args, reply any, _ ...grpc.CallOption) error {
 	m, ok := l.methods[name]
 	if !ok {
 		return errs.New(errs.Unsupported, "cannot call %s: no such method", name)
 	}
-	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return pass(into, args) }, l.chain.unary)
+	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return pass(into, args) }, l.unary)
 	if err != nil {
 		return err
 	}
@@ -59,7 +61,7 @@ func (l *loopback) Invoke(ctx context.Context, name string, args, reply any, _ .
 }
 
 // NewStream calls a method that answers with a stream; streams from the client have no REST form.
-func (l *loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (l *Loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, ok := l.streams[name]
 	if !ok || s.desc.ClientStreams {
 		return nil, errs.New(errs.Unsupported, "cannot call %s: no such method over REST", name)
@@ -72,7 +74,7 @@ func (l *loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name strin
 	// The goroutine ends with the handler, which the gateway's cancelled context ends at the latest.
 	go func() {
 		defer close(p.done)
-		p.err = l.chain.stream(s.impl, &pipeServer{p}, info, s.desc.Handler)
+		p.err = l.stream(s.impl, &pipeServer{p}, info, s.desc.Handler)
 	}()
 	return p, nil
 }

@@ -1,7 +1,8 @@
-package api
+package inquiry
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,41 +26,43 @@ const (
 	verdictAltered  = "altered"
 )
 
-func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
-	if err != nil {
-		return nil, err
-	}
-	if snapshot.Provider(req.Name) == nil {
-		return nil, notFound("provider", req.Name)
-	}
+// Audit is all that the cluster has at a provider.
+type Audit struct {
+	provider  string
+	instances []provider.Instance
+	// others are the entries that need no comparison with machines' records.
+	others []*provisionrv1.AuditEntry
+}
+
+// Audit lists a provider's instances, kept disks and altered firewall groups. It fails unless the lists are complete.
+func (d *Desk) Audit(ctx context.Context, snapshot *state.Snapshot, name string) (*Audit, error) {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	p, err := s.providerOf(ctx, snapshot, req.Name)
+	p, err := d.Provider(ctx, snapshot, name)
 	if err != nil {
-		return nil, incompleteListError(req.Name, err)
+		return nil, incompleteListError(name, err)
 	}
 	var instances []provider.Instance
 	for i, err := range p.List(ctx) {
 		if err != nil {
-			return nil, incompleteListError(req.Name, err)
+			return nil, incompleteListError(name, err)
 		}
 		instances = append(instances, i)
 	}
 	disks, err := provider.KeptDisks(ctx, p, "")
 	if err != nil {
-		return nil, incompleteListError(req.Name, err)
+		return nil, incompleteListError(name, err)
 	}
-	altered, err := s.alteredGroups(ctx, snapshot, req.Name, p)
+	altered, err := alteredGroups(ctx, snapshot, name, p)
 	if err != nil {
-		return nil, incompleteListError(req.Name, err)
+		return nil, incompleteListError(name, err)
 	}
-	// Read the records again, to include machines that were launched during the listing.
-	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
-		return nil, err
-	}
-	entries := slices.Concat(auditEntries(snapshot, req.Name, instances), keptDisks(req.Name, disks), altered)
-	return &provisionrv1.AuditProviderResponse{Entries: entries, Version: snapshot.Version()}, nil
+	return &Audit{name, instances, slices.Concat(keptDisks(name, disks), altered)}, nil
+}
+
+// Against gives each thing a verdict by the records of a snapshot.
+func (a *Audit) Against(snapshot *state.Snapshot) []*provisionrv1.AuditEntry {
+	return append(auditEntries(snapshot, a.provider, a.instances), a.others...)
 }
 
 // incompleteListError is the error for an incomplete listing, from which an audit would wrongly report machines as missing.
@@ -129,4 +132,25 @@ func verdictOf(m *provisionrv1.Machine, i provider.Instance, again bool) string 
 		return verdictOrphan
 	}
 	return verdictMatched
+}
+
+// diskName returns a kept disk's name: PROVIDER/ID.
+func diskName(providerName string, d *provisionrv1.KeptDisk) string {
+	return providerName + "/" + d.GetId()
+}
+
+// keptDisks returns the audit entries for kept disks.
+func keptDisks(providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
+	var entries []*provisionrv1.AuditEntry
+	for _, d := range disks {
+		what := "root disk"
+		if d.GetNumber() > 0 {
+			what = fmt.Sprintf("disk %d", d.GetNumber())
+		}
+		entries = append(entries, &provisionrv1.AuditEntry{
+			Machine: d.GetMachine(), Slot: d.GetSlot(), ProviderId: diskName(providerName, d),
+			State: fmt.Sprintf("%s, %d GiB", what, d.GetSizeGib()), Verdict: verdictKept,
+		})
+	}
+	return entries
 }

@@ -1,4 +1,4 @@
-package api
+package rest
 
 import (
 	"bytes"
@@ -21,8 +21,21 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 )
 
-// newGateway returns the handler that translates REST into calls on the loopback.
-func newGateway(local *loopback) (http.Handler, error) {
+// Config of a gateway. Every field is required.
+type Config struct {
+	// Door authenticates each request, and Services answers it.
+	Door     *auth.Door
+	Services *Loopback
+	// Headers are the only ones that reach the services, as metadata.
+	Headers []string
+	// MaxRequest bounds a request's body, in bytes. MaxEvents is the most events that one call may list.
+	MaxRequest int64
+	MaxEvents  uint32
+}
+
+// NewGateway returns the handler of /v1/, which translates REST into calls of the services.
+func NewGateway(c Config) (http.Handler, error) {
+	local := c.Services
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
 			// Lists that are empty are written as [], so that a script need not treat them apart.
@@ -34,7 +47,7 @@ func newGateway(local *loopback) (http.Handler, error) {
 		}),
 		runtime.WithRoutingErrorHandler(routingError),
 		runtime.WithForwardResponseOption(completeResponse),
-		// No header becomes metadata, except in withConditions, and no form overrides the method.
+		// No header becomes metadata, except in withMetadata, and no form overrides the method.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithMetadata(func(context.Context, *http.Request) metadata.MD { return nil }),
@@ -60,24 +73,26 @@ func newGateway(local *loopback) (http.Handler, error) {
 			return nil, errs.New(errs.Internal, "cannot register REST: %w", err)
 		}
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, MaxRequest)
+	gateway := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, c.MaxRequest)
 		r.URL.RawQuery = longConsistency(r.URL.RawQuery)
-		if err := serveREST(mux, local, w, withConditions(r)); err != nil {
+		if err := c.serve(mux, w, withMetadata(r, c.Headers)); err != nil {
 			auth.WriteError(w, err)
 		}
-	}), nil
+	})
+	return negotiateProblems(c.Door.Handler(notCrossOrigin(gateway))), nil
 }
 
-// serveREST handles what the generated gateway cannot. If it returns an error, nothing has been written.
-func serveREST(gateway http.Handler, local *loopback, w http.ResponseWriter, r *http.Request) (err error) {
+// serve handles what the generated gateway cannot. If it returns an error, nothing has been written.
+func (c Config) serve(gateway http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
+	local := c.Services
 	switch route := r.Method + " " + r.URL.Path; {
 	case !validText(r.URL):
 		return errs.New(errs.Invalid, "cannot read the URL: it is not percent-encoded UTF-8")
 	case route == "GET /v1/watch" && accepts(r, eventStream):
 		return watchSSE(local, w, r)
 	case route == "GET /v1/events:watch" && accepts(r, eventStream):
-		return eventsSSE(local, w, r)
+		return eventsSSE(local, c.MaxEvents, w, r)
 	case route == "POST /v1/apply":
 		err = readManifest(local, r, &provisionrv1.ApplyRequest{})
 	case route == "POST /v1/plan":
@@ -99,10 +114,10 @@ func validText(u *url.URL) bool {
 	return err == nil && utf8.ValidString(query) && utf8.ValidString(u.Path)
 }
 
-// withConditions passes the headers of a conditional write on as gRPC metadata.
-func withConditions(r *http.Request) *http.Request {
+// withMetadata passes headers on as gRPC metadata.
+func withMetadata(r *http.Request, headers []string) *http.Request {
 	md := metadata.MD{}
-	for _, name := range []string{ifMatch, ifNoneMatch, idempotencyKey} {
+	for _, name := range headers {
 		md.Set(name, r.Header.Values(name)...)
 	}
 	return r.WithContext(metadata.NewIncomingContext(r.Context(), md))
@@ -114,7 +129,7 @@ func completeResponse(_ context.Context, w http.ResponseWriter, resp proto.Messa
 	switch resp := resp.(type) {
 	case nil:
 		w.Header().Set("Content-Type", "application/json") // A stream begins, and may stay empty.
-	case namedRow:
+	case interface{ GetMetadata() *provisionrv1.Metadata }:
 		w.Header().Set("ETag", etag.Of(resp.GetMetadata().GetVersion()))
 	}
 	return nil
@@ -159,4 +174,13 @@ func longConsistency(query string) string {
 		values.Set("consistency", "CONSISTENCY_"+strings.ToUpper(short))
 	}
 	return values.Encode()
+}
+
+// notCrossOrigin keeps other sites' pages from acting with the client certificate of the browser that shows them.
+func notCrossOrigin(next http.Handler) http.Handler {
+	p := http.NewCrossOriginProtection()
+	p.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a cross-origin request"))
+	}))
+	return p.Handler(next)
 }

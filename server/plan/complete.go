@@ -1,0 +1,89 @@
+package plan
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Complete returns objects with what the state adds to them, such as the sizes of pools, and validates them against that state.
+func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
+	for _, o := range objects {
+		keepOldDefaults(snapshot, o)
+	}
+	objects, err := withSizes(snapshot, spec.FitContainers(objects, snapshot.Provider))
+	if err != nil {
+		return nil, err
+	}
+	return objects, spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()})
+}
+
+// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically.
+func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
+	objects = slices.Clone(objects)
+	for i, o := range objects {
+		wanted := o.GetPool().GetSpec()
+		size := state.SizeAfterApply(snapshot.Pool(spec.Name(o)), wanted)
+		if !wanted.GetKeepSize() && size == wanted.GetSize() {
+			continue
+		}
+		if level := snapshot.FeatureLevel(); level < state.LevelWholeRequest {
+			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %d", spec.Name(o), level).
+				WithHint("give spec.size, or upgrade all servers: the feature level follows")
+		}
+		o = proto.CloneOf(o)
+		o.GetPool().Spec.KeepSize, o.GetPool().Spec.Size = false, size
+		objects[i] = o
+	}
+	return objects, nil
+}
+
+// knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
+func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
+	return func(kind, name string) bool {
+		if kind == "Zone" {
+			// Avoid decoding the zone's records for every reference.
+			return snapshot.Zone(name) != nil
+		}
+		return snapshot.Object(kind, name) != nil
+	}
+}
+
+// keepOldDefaults fills in, in place, the file attributes and shells that the first release stored as defaults and this one leaves to
+// the machine. Otherwise an unchanged manifest would start a rollout that removes them.
+func keepOldDefaults(snapshot *state.Snapshot, o *provisionrv1.Object) {
+	if snapshot.Revision(spec.Name(o), 1).GetCaller() != nil {
+		return // That release recorded no revisions, so it did not create this pool.
+	}
+	keep := func(field *string, stored, oldDefault string) {
+		if *field == "" && stored == oldDefault {
+			*field = stored
+		}
+	}
+	stored, wanted := snapshot.Pool(spec.Name(o)).GetSpec(), o.GetPool().GetSpec()
+	for _, f := range wanted.GetFiles() {
+		i := slices.IndexFunc(stored.GetFiles(), func(old *provisionrv1.File) bool { return old.GetPath() == f.GetPath() })
+		if i < 0 || f.GetAbsent() || f.GetLink() != "" {
+			continue
+		}
+		mode := "0644"
+		if f.GetDirectory() {
+			mode = "0755"
+		}
+		keep(&f.Mode, stored.Files[i].GetMode(), mode)
+		keep(&f.Owner, stored.Files[i].GetOwner(), "root")
+		keep(&f.Group, stored.Files[i].GetGroup(), "root")
+	}
+	for _, u := range wanted.GetUsers() {
+		i := slices.IndexFunc(stored.GetUsers(), func(old *provisionrv1.UserAccount) bool { return old.GetName() == u.GetName() })
+		if i >= 0 && !u.GetAbsent() {
+			keep(&u.Shell, stored.Users[i].GetShell(), "/bin/bash")
+		}
+	}
+}
