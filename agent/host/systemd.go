@@ -128,9 +128,24 @@ func (s *Systemd) unitFromBus(ctx context.Context, name string) (Unit, error) {
 	if err != nil {
 		return Unit{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	limited, cancel := context.WithTimeout(ctx, busTimeout)
 	defer cancel()
-	return readUnit(ctx, conn, name)
+	u, err := readUnit(limited, conn, name)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		s.retire(conn)
+	}
+	return u, err
+}
+
+// retire stops using a connection that did not answer: once its buffer is full, the library would block whatever the context says. It
+// stays open for the jobs that others await on it, since systemd may only be busy.
+func (s *Systemd) retire(conn *dbus.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conn == conn {
+		s.conn = nil
+		time.AfterFunc(jobTimeout, conn.Close)
+	}
 }
 
 // unitFromSystemd uses systemd's private socket. The connection is not kept, because systemd sends it every signal.
