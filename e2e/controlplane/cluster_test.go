@@ -180,15 +180,13 @@ func newCluster(t testing.TB, program string, nodes []*node) *cluster {
 	})
 	check(t, err)
 	for _, n := range nodes {
-		if n.conn = c.dial(n); n != first {
+		if n.conn = dial(t, n.address+":7443", c.admin); n != first {
 			c.join(n, first)
 		}
 	}
 	c.leader()
 	return c
 }
-
-func (c *cluster) dial(n *node) *grpc.ClientConn { return dial(c.t, n.address+":7443", c.admin) }
 
 func (c *cluster) start(n *node, flags ...string) {
 	check(c.t, os.RemoveAll(n.data("ready")))

@@ -26,24 +26,20 @@ func newEtcd(t testing.TB) *etcd {
 	e := &etcd{t, newNodes(t, 3)}
 	for _, n := range e.nodes {
 		e.start(n)
-		n.conn = e.dial(n)
+		n.conn = dial(t, n.address+":2379", &tls.Config{InsecureSkipVerify: true}) // --auto-tls certificates are self-signed.
 	}
 	return e
 }
 
-func (e *etcd) start(n *node, flags ...string) {
+func (e *etcd) start(n *node) {
 	var members []string
 	for _, m := range e.nodes {
 		members = append(members, m.name+"=https://"+m.address+":2380")
 	}
 	clients, peers := "https://"+n.address+":2379", "https://"+n.address+":2380"
-	n.run(append([]string{"etcd", "--name", n.name, "--data-dir", n.data(), "--auto-tls", "--peer-auto-tls", "--initial-cluster", strings.Join(members, ","),
+	n.run("etcd", "--name", n.name, "--data-dir", n.data(), "--auto-tls", "--peer-auto-tls", "--initial-cluster", strings.Join(members, ","),
 		"--listen-client-urls", clients, "--advertise-client-urls", clients, "--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers,
-		"--listen-metrics-urls", "http://" + n.address + ":2381"}, flags...)...)
-}
-
-func (e *etcd) dial(n *node) *grpc.ClientConn {
-	return dial(e.t, n.address+":2379", &tls.Config{InsecureSkipVerify: true}) // --auto-tls certificates are self-signed.
+		"--listen-metrics-urls", "http://"+n.address+":2381")
 }
 
 // put encodes the two fields of etcdserverpb.PutRequest by hand, which avoids a dependency on etcd's modules.
@@ -54,8 +50,6 @@ func (e *etcd) put(ctx context.Context, conn *grpc.ClientConn, key string) error
 	request.ProtoReflect().SetUnknown(fields)
 	return conn.Invoke(ctx, "/etcdserverpb.KV/Put", request, &emptypb.Empty{})
 }
-
-func (e *etcd) follower(leader *node) *node { return after(e.nodes, leader) }
 
 func (e *etcd) leader() (leader *node) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
