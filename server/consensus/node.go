@@ -37,8 +37,8 @@ type Node struct {
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
-	// proposer batches requests into log entries.
-	proposer *proposer
+	// queued bounds the bytes of the entries that wait for their result. inFlight counts those that Raft has; a restore takes all of it.
+	queued, inFlight *semaphore.Weighted
 
 	// ctx ends when the node closes. It bounds the callbacks that Raft makes without a context.
 	ctx        context.Context
@@ -97,7 +97,7 @@ func (n *Node) start() error {
 	conf.NoLegacyTelemetry = true
 
 	n.leading = newLeading(n)
-	n.proposer = newProposer(n)
+	n.queued, n.inFlight = semaphore.NewWeighted(maxQueuedBytes), semaphore.NewWeighted(maxInFlight)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
 	heartbeats := newHeartbeatGate(n)
@@ -123,7 +123,6 @@ func (n *Node) start() error {
 	n.background.Go(func() { n.leading.trackChanges(notify, observed) })
 	n.background.Go(func() { n.transport.run(n.ctx, n.receive) })
 	n.background.Go(heartbeats.run)
-	n.background.Go(n.proposer.run)
 	n.background.Go(n.detectLeaderCrash)
 	n.background.Go(n.manageVotes)
 	n.background.Go(n.snapshotEarly)

@@ -47,7 +47,7 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 	}
 	return untilAnswered(ctx, n, writeTimeout, "write", func(ctx context.Context) ([]fsm.Result, error) {
 		if n.Leader() == n.config.Name {
-			return n.proposer.submit(ctx, requests)
+			return n.commit(ctx, requests)
 		}
 		if awaitTermEnd(ctx); ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -59,7 +59,7 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 // forward sends requests to the leader once.
 func (n *Node) forward(ctx context.Context, requests []*raftlogv1.Request) ([]fsm.Result, error) {
 	return callLeader(ctx, n,
-		func(ctx context.Context) ([]fsm.Result, error) { return n.proposer.submit(ctx, requests) },
+		func(ctx context.Context) ([]fsm.Result, error) { return n.commit(ctx, requests) },
 		func(ctx context.Context, leader memberv1.MemberServiceClient) ([]fsm.Result, error) {
 			resp, err := leader.Propose(ctx, &memberv1.ProposeRequest{Requests: requests})
 			if err != nil {
@@ -106,7 +106,7 @@ func (n *Node) ProposeLocal(ctx context.Context, requests []*raftlogv1.Request) 
 	if n.raft.Load().State() != raft.Leader {
 		return nil, n.notLeader()
 	}
-	results, err := n.proposer.submit(ctx, requests)
+	results, err := n.commit(ctx, requests)
 	var failed storageError
 	if errors.As(err, &failed) && !n.alone() {
 		return nil, errs.New(errs.Unavailable, "the leader %s gave up: %w", n.config.Name, failed).WithHint("%s", failed.cause.Hint)

@@ -7,7 +7,6 @@ import (
 	"os"
 
 	"github.com/hashicorp/raft"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
@@ -111,12 +110,14 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 
 // replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
-	for _, s := range []*semaphore.Weighted{n.proposer.busy, n.snapshotting} {
-		if err := s.Acquire(ctx, 1); err != nil {
-			return nil, raftError("restore the snapshot", err)
-		}
-		defer s.Release(1)
+	if err := n.inFlight.Acquire(ctx, maxInFlight); err != nil {
+		return nil, raftError("restore the snapshot", err)
 	}
+	defer n.inFlight.Release(maxInFlight)
+	if err := n.snapshotting.Acquire(ctx, 1); err != nil {
+		return nil, raftError("restore the snapshot", err)
+	}
+	defer n.snapshotting.Release(1)
 	// Leadership may have changed during the upload.
 	if err := n.VerifyLeader(ctx); err != nil {
 		return nil, err
