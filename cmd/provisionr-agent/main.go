@@ -7,10 +7,6 @@
 //	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
 //	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
 //	                          "undo boot" during an upgrade
-//
-// The agent sets GOMAXPROCS itself, so the runtime's tracking of cgroup limits would only slow its start.
-//
-//go:debug updatemaxprocs=0
 package main
 
 import (
@@ -67,13 +63,6 @@ func tuneForDaemon() {
 	debug.SetMemoryLimit(memoryLimit)
 }
 
-// tuneForOneShot tunes the runtime for a short-lived process: no garbage is collected below the memory limit. GOMAXPROCS=1 would be slower,
-// because every blocking call would hand the processor to another thread.
-func tuneForOneShot() {
-	debug.SetGCPercent(-1)
-	debug.SetMemoryLimit(memoryLimit)
-}
-
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("provisionr-agent", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -108,8 +97,6 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case "check":
 		if *repeat > 0 {
 			tuneForDaemon()
-		} else {
-			tuneForOneShot()
 		}
 		var right bool
 		if right, err = agent.Check(ctx, &h, stdout); err == nil && *repeat > 0 {
