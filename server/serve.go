@@ -20,12 +20,10 @@ import (
 	"github.com/provisionr/provisionr/server/cluster"
 	"github.com/provisionr/provisionr/server/console"
 	"github.com/provisionr/provisionr/server/desired"
-	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/reconcile"
-	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/signin"
 	"github.com/provisionr/provisionr/server/state"
@@ -117,9 +115,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	}
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
-		Agents: s.fleet, Consoles: s.providers, Records: dnszone.Records, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
+		Agents: s.fleet, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
-		RebootTimeout: planner.RebootDeadline, VpnNodes: desired.VpnNodes,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {

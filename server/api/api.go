@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"io"
@@ -138,12 +137,6 @@ type Config struct {
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.
 	AgentProgram func(goarch string) []byte
-	// RebootTimeout is how long a machine may take to boot again. Default: 10 minutes.
-	RebootTimeout time.Duration
-	// VpnNodes returns the nodes that a VpnPeer connects to. Those with Via are routed through that machine. Default: none.
-	VpnNodes func(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode
-	// Records lists the DNS records that the servers serve at a snapshot.
-	Records func(*state.Snapshot) []*provisionrv1.Record
 	// ZoneKeys has the DNSSEC keys of zones. Default: there are none.
 	ZoneKeys ZoneKeys
 	// Fault returns what keeps this server from writing, or nil. Default: nothing does.
@@ -219,7 +212,7 @@ func (c *Config) missing() []string {
 		"Authority": c.Authority == nil, "Raft": c.Raft == nil, "Archive": c.Archive == nil, "Agents": c.Agents == nil,
 		"Consoles": c.Consoles == nil, "Providers": c.Providers == nil, "Seed": c.Seed == nil, "Adoption": c.Adoption == nil,
 		"Future": c.Future == nil, "Preview": c.Preview == nil, "AgentProgram": c.AgentProgram == nil,
-		"Records": c.Records == nil, "Logger": c.Logger == nil,
+		"Logger": c.Logger == nil,
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(unset)), func(field string) bool { return !unset[field] })
 }
@@ -231,9 +224,6 @@ func (c *Config) setDefaults() {
 	if c.Console == nil {
 		c.Console = func(grpc.ClientConnInterface) (http.Handler, error) { return http.NotFoundHandler(), nil }
 	}
-	if c.VpnNodes == nil {
-		c.VpnNodes = func(*state.Snapshot, string, string) []*agentv1.VpnNode { return nil }
-	}
 	if c.Observe == nil {
 		c.Observe = func(ctx context.Context, _ string) (context.Context, func(error)) { return ctx, func(error) {} }
 	}
@@ -243,7 +233,6 @@ func (c *Config) setDefaults() {
 	if c.ZoneKeys == nil {
 		c.ZoneKeys = noZoneKeys{}
 	}
-	c.RebootTimeout = cmp.Or(c.RebootTimeout, 10*time.Minute)
 }
 
 func register(to grpc.ServiceRegistrar, b *base) {

@@ -1,9 +1,9 @@
 package api
 
 import (
-	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -14,29 +14,21 @@ import (
 // fanOut calls f for each machine, at most FanOut at a time, and waits. It re-raises a panic in the caller's goroutine, where the
 // interceptors recover it.
 func fanOut[M any](machines []M, f func(M)) {
-	work := make(chan M)
 	panics := make(chan any, len(machines))
-	one := func(m M) {
-		defer func() {
-			if p := recover(); p != nil {
-				panics <- p
-			}
-		}()
-		f(m)
-	}
-	var workers sync.WaitGroup
-	for range min(FanOut, len(machines)) {
-		workers.Go(func() {
-			for m := range work {
-				one(m)
-			}
+	var calls errgroup.Group
+	calls.SetLimit(FanOut)
+	for _, m := range machines {
+		calls.Go(func() error {
+			defer func() {
+				if p := recover(); p != nil {
+					panics <- p
+				}
+			}()
+			f(m)
+			return nil
 		})
 	}
-	for _, m := range machines {
-		work <- m
-	}
-	close(work)
-	workers.Wait()
+	_ = calls.Wait() // No call returns an error.
 	select {
 	case p := <-panics:
 		panic(p)

@@ -179,7 +179,6 @@ func newCluster(t *testing.T) *cluster {
 	c.ok(err)
 	api, err := New(Config{
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
-		Records:   func(*state.Snapshot) []*provisionrv1.Record { return nil },
 		ZoneKeys:  fakeZoneKeys{},
 		Providers: &c.clouds, Adoption: anyAdoption, Seed: func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
 		Future: c.future, Preview: preview, AgentProgram: agentProgram,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/dnszone"
 )
 
 type infraService struct {
@@ -58,7 +59,7 @@ func (s *infraService) ListRecords(ctx context.Context, req *provisionrv1.ListRe
 	}
 	resp := &provisionrv1.ListRecordsResponse{Version: snapshot.Version()}
 	zone := strings.TrimSuffix(req.Zone, ".")
-	for _, r := range s.Records(snapshot) {
+	for _, r := range dnszone.Records(snapshot) {
 		if zone == "" || strings.EqualFold(strings.TrimSuffix(r.GetZone(), "."), zone) {
 			resp.Records = append(resp.Records, r)
 		}

@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
 // rebootAsk limits the wait for the agent to accept a reboot.
@@ -33,7 +34,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 			WithHint("`provisionr why %s` shows how to get in, and when its provider restarts it", slot)
 	}
 	reason := cmp.Or(req.Reason, recordedReason(ctx, ""))
-	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), s.RebootTimeout
+	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), planner.RebootDeadline
 	drains := len(policy.GetBeforeLeaving()) > 0
 	if drains {
 		timeout += policy.GetLeaveWithin().AsDuration()
@@ -49,7 +50,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	_, err = s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: reason, BootId: boot}}})
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return nil, errs.New(errs.KindOf(err), "cannot reboot %s yet: %w", slot, err).
-			WithHint("the request is retried for up to %s", s.RebootTimeout)
+			WithHint("the request is retried for up to %s", planner.RebootDeadline)
 	}
 	return resp, nil
 }

@@ -12,6 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -67,7 +68,7 @@ func (s *vpnService) GetVpnPeerConfig(ctx context.Context, req *provisionrv1.Get
 		return nil, notFound("vpn peer", req.Name)
 	}
 	vpn := snapshot.Vpn(peer.GetSpec().GetVpn())
-	return &provisionrv1.GetVpnPeerConfigResponse{Config: peerConfig(vpn, peer, s.VpnNodes(snapshot, vpn.GetMetadata().GetName(), req.Name))}, nil
+	return &provisionrv1.GetVpnPeerConfigResponse{Config: peerConfig(vpn, peer, desired.VpnNodes(snapshot, vpn.GetMetadata().GetName(), req.Name))}, nil
 }
 
 // peerConfig renders a device's wg-quick(8) file. Its peers are the machines that it can dial, and a relay's AllowedIPs include the nodes

@@ -13,10 +13,10 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/firewall"
-	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // Defaults from the proto definitions. The agent fills in those that depend on the machine.
@@ -155,7 +155,7 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 		case f.GetSecret() != "":
 			c.Source, mode = &agentv1.File_Secret{Secret: f.GetSecret()}, secretMode
 		case f.Template != nil:
-			if c.Source = (&agentv1.File_Template{Template: f.GetTemplate()}); len(tmpl.Secrets(f.GetTemplate())) > 0 {
+			if c.Source = (&agentv1.File_Template{Template: f.GetTemplate()}); state.ShowsSecret(f) {
 				mode = secretMode
 			}
 		default:

@@ -24,7 +24,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 		return errs.New(errs.Exhausted, "%d objects in one request: the limit is %d", len(objects), maxApply)
 	}
 	if a.FeatureLevel() >= state.LevelWholeRequest {
-		objects = a.withSizes(objects)
+		objects = a.WithSizes(objects) // Concurrent scaling is ordered before or after this request, and is never lost.
 		a.releaseDroppedNames(objects)
 	}
 	// Write referenced objects first, so that pools find their zones and networks.

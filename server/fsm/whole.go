@@ -1,10 +1,6 @@
 package fsm
 
 import (
-	"slices"
-
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -17,21 +13,6 @@ func (a *applier) judge(check func() *errs.Error) *errs.Error {
 	}
 	a.checks = append(a.checks, check)
 	return nil
-}
-
-// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically. Concurrent scaling is ordered before
-// or after this request and is never lost.
-func (a *applier) withSizes(objects []*provisionrv1.Object) []*provisionrv1.Object {
-	objects = slices.Clone(objects)
-	for i, o := range objects {
-		p := o.GetPool()
-		if size := state.SizeAfterApply(a.Pool(p.GetMetadata().GetName()), p.GetSpec()); p.GetSpec().GetKeepSize() || size != p.GetSpec().GetSize() {
-			p = proto.CloneOf(p)
-			p.Spec.KeepSize, p.Spec.Size = false, size
-			objects[i] = &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: p}}
-		}
-	}
-	return objects
 }
 
 // releaseDroppedNames frees the names that pools are about to lose, so that other objects of the request can take them.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -24,24 +22,16 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 	return objects, spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()})
 }
 
-// withSizes returns the objects with the sizes of pools that keep theirs or scale automatically.
+// withSizes is [state.Snapshot.WithSizes], if the state machine does the same.
 func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
-	objects = slices.Clone(objects)
+	sized := snapshot.WithSizes(objects)
 	for i, o := range objects {
-		wanted := o.GetPool().GetSpec()
-		size := state.SizeAfterApply(snapshot.Pool(spec.Name(o)), wanted)
-		if !wanted.GetKeepSize() && size == wanted.GetSize() {
-			continue
-		}
-		if level := snapshot.FeatureLevel(); level < state.LevelWholeRequest {
+		if level := snapshot.FeatureLevel(); sized[i] != o && level < state.LevelWholeRequest {
 			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %d", spec.Name(o), level).
 				WithHint("give spec.size, or upgrade all servers: the feature level follows")
 		}
-		o = proto.CloneOf(o)
-		o.GetPool().Spec.KeepSize, o.GetPool().Spec.Size = false, size
-		objects[i] = o
 	}
-	return objects, nil
+	return sized, nil
 }
 
 // knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.

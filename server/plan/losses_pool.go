@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // accounts lists the access that accounts on a pool's machines lose and gain.
@@ -249,7 +249,7 @@ func modeOf(f *provisionrv1.File) uint64 {
 	switch {
 	case f.GetDirectory():
 		standard = "755"
-	case f.GetSecret() != "" || len(tmpl.Secrets(f.GetTemplate())) > 0:
+	case state.ShowsSecret(f):
 		standard = "600"
 	}
 	mode, _ := strconv.ParseUint(cmp.Or(f.GetMode(), standard), 8, 12) // Validation has checked it.

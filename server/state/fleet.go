@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -69,4 +70,18 @@ func EndOfLife(p *provisionrv1.Pool, m *provisionrv1.Machine) (end time.Time, ok
 		return time.Time{}, false
 	}
 	return m.GetStatus().GetLaunchedAt().AsTime().Add(ttl.AsDuration()), true
+}
+
+// WithSizes returns the objects with the sizes of pools that keep theirs or scale automatically. The other objects are shared.
+func (s *Snapshot) WithSizes(objects []*provisionrv1.Object) []*provisionrv1.Object {
+	objects = slices.Clone(objects)
+	for i, o := range objects {
+		p := o.GetPool()
+		if size := SizeAfterApply(s.Pool(p.GetMetadata().GetName()), p.GetSpec()); p.GetSpec().GetKeepSize() || size != p.GetSpec().GetSize() {
+			p = proto.CloneOf(p)
+			p.Spec.KeepSize, p.Spec.Size = false, size
+			objects[i] = &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: p}}
+		}
+	}
+	return objects
 }

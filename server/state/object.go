@@ -6,91 +6,21 @@ import (
 	"iter"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// RowOf returns the row within an object, or nil if it holds none.
-func RowOf(o *provisionrv1.Object) any {
-	switch kind := o.GetKind().(type) {
-	case *provisionrv1.Object_Pool:
-		return kind.Pool
-	case *provisionrv1.Object_Zone:
-		return kind.Zone
-	case *provisionrv1.Object_Network:
-		return kind.Network
-	case *provisionrv1.Object_Provider:
-		return kind.Provider
-	case *provisionrv1.Object_User:
-		return kind.User
-	case *provisionrv1.Object_Token:
-		return kind.Token
-	case *provisionrv1.Object_Machine:
-		return kind.Machine
-	case *provisionrv1.Object_Slot:
-		return kind.Slot
-	case *provisionrv1.Object_AddressClaim:
-		return kind.AddressClaim
-	case *provisionrv1.Object_Event:
-		return kind.Event
-	case *provisionrv1.Object_Member:
-		return kind.Member
-	case *provisionrv1.Object_Vpn:
-		return kind.Vpn
-	case *provisionrv1.Object_VpnPeer:
-		return kind.VpnPeer
-	case *provisionrv1.Object_Secret:
-		return kind.Secret
-	case *provisionrv1.Object_ZoneKey:
-		return kind.ZoneKey
-	case *provisionrv1.Object_Revision:
-		return kind.Revision
-	case *provisionrv1.Object_Workflow:
-		return kind.Workflow
-	case *provisionrv1.Object_WorkflowRun:
-		return kind.WorkflowRun
-	}
-	return nil
-}
-
-// ObjectOf wraps a row as an object, or returns nil if no object can hold it.
-func ObjectOf(row any) *provisionrv1.Object {
-	switch row := row.(type) {
-	case *provisionrv1.Pool:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: row}}
-	case *provisionrv1.Zone:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Zone{Zone: row}}
-	case *provisionrv1.Network:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Network{Network: row}}
-	case *provisionrv1.Provider:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: row}}
-	case *provisionrv1.User:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_User{User: row}}
-	case *provisionrv1.Token:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Token{Token: row}}
-	case *provisionrv1.Machine:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Machine{Machine: row}}
-	case *provisionrv1.Slot:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Slot{Slot: row}}
-	case *provisionrv1.AddressClaim:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_AddressClaim{AddressClaim: row}}
-	case *provisionrv1.Event:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Event{Event: row}}
-	case *provisionrv1.Member:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Member{Member: row}}
-	case *provisionrv1.Vpn:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Vpn{Vpn: row}}
-	case *provisionrv1.VpnPeer:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_VpnPeer{VpnPeer: row}}
-	case *provisionrv1.Secret:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Secret{Secret: row}}
-	case *provisionrv1.ZoneKey:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_ZoneKey{ZoneKey: row}}
-	case *provisionrv1.Revision:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Revision{Revision: row}}
-	case *provisionrv1.Workflow:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: row}}
-	case *provisionrv1.WorkflowRun:
-		return &provisionrv1.Object{Kind: &provisionrv1.Object_WorkflowRun{WorkflowRun: row}}
+// ObjectOf wraps a row as an object. It returns nil for a nil row, and if no object can hold it.
+func ObjectOf(row proto.Message) *provisionrv1.Object {
+	o, m := &provisionrv1.Object{}, row.ProtoReflect()
+	fields := o.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		if f := fields.Get(i); f.Message() == m.Descriptor() && m.IsValid() {
+			o.ProtoReflect().Set(f, protoreflect.ValueOfMessage(m))
+			return o
+		}
 	}
 	return nil
 }
@@ -191,30 +121,21 @@ func (tx *Tx) rebuildNames() error {
 func (s *Snapshot) Object(kind, name string) *provisionrv1.Object {
 	switch kind {
 	case "Pool":
-		return stored(s.Pool(name))
+		return ObjectOf(s.Pool(name))
 	case "Zone":
-		return stored(s.WholeZone(name))
+		return ObjectOf(s.WholeZone(name))
 	case "Network":
-		return stored(s.Network(name))
+		return ObjectOf(s.Network(name))
 	case "Provider":
-		return stored(s.Provider(name))
+		return ObjectOf(s.Provider(name))
 	case "User":
-		return stored(s.User(name))
+		return ObjectOf(s.User(name))
 	case "Vpn":
-		return stored(s.Vpn(name))
+		return ObjectOf(s.Vpn(name))
 	case "VpnPeer":
-		return stored(s.VpnPeer(name))
+		return ObjectOf(s.VpnPeer(name))
 	case "Workflow":
-		return stored(s.Workflow(name))
+		return ObjectOf(s.Workflow(name))
 	}
 	return nil
-}
-
-// stored wraps a row, or returns nil for a nil row.
-func stored[T comparable](row T) *provisionrv1.Object {
-	var none T
-	if row == none {
-		return nil
-	}
-	return ObjectOf(row)
 }

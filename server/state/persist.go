@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
@@ -162,7 +163,7 @@ func loadObject(tx *Tx, o *provisionrv1.Object) error {
 		tx.meta.machines++
 		return tx.err
 	}
-	row := RowOf(o)
+	row := spec.Message(o)
 	if row == nil {
 		return fmt.Errorf("cannot read an object of an unknown kind: a newer version of this server wrote it")
 	}
@@ -226,7 +227,7 @@ func (s *Snapshot) objects() iter.Seq[*provisionrv1.Object] {
 	return func(yield func(*provisionrv1.Object) bool) {
 		more := true
 		each := func(row any) bool {
-			more = yield(ObjectOf(row))
+			more = yield(ObjectOf(row.(proto.Message)))
 			return more
 		}
 		forward(s.Members(), each)

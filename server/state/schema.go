@@ -45,17 +45,6 @@ const (
 // idIndex is the name of every table's primary index.
 const idIndex = "id"
 
-var memTables = map[Table]string{
-	TablePools: "pools", TableMachines: "machines", TableSlots: "slots", TableClaims: "claims", TableZones: "zones",
-	TableNetworks: "networks", TableProviders: "providers", TableUsers: "users", TableTokens: "tokens",
-	TableMembers: "members", TableProofs: "proofs", TableCluster: "cluster",
-	TableAuthorities: "authorities", TableJoinTokens: "join_tokens",
-	TableVpns: "vpns", TableVpnPeers: "vpn_peers", TableSecrets: "secrets", TableZoneKeys: "zone_keys", TableRevisions: "revisions",
-	TableRevocations: "revocations",
-	TableWorkflows:   "workflows", TableRuns: "workflow_runs",
-	tableNames: "names", tableApplied: "applied",
-}
-
 // NameOwner identifies the owner of a name within a zone.
 type NameOwner struct {
 	Zone, Name string

@@ -137,3 +137,8 @@ func WorkflowUses(w *provisionrv1.Workflow, secret string) bool {
 		return slices.Contains(names, secret)
 	})
 }
+
+// ShowsSecret reports whether a file has a secret's value in it, so that by default only its owner may read it.
+func ShowsSecret(f *provisionrv1.File) bool {
+	return f.GetSecret() != "" || len(tmpl.Secrets(f.GetTemplate())) > 0
+}

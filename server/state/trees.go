@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -89,7 +90,7 @@ func (s *Snapshot) tree(t Table, index string) *tree {
 			return &s.trees[i.tree]
 		}
 	}
-	panic("state: table " + memTables[t] + " has no index " + index)
+	panic(fmt.Sprintf("state: table %#x has no index %s", t, index))
 }
 
 // get returns the row with a primary key, or nil.
