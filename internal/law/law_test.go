@@ -2,6 +2,7 @@
 package law
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -23,19 +25,21 @@ type pkg struct {
 	Deps       []string
 }
 
-func packages(t *testing.T) []pkg {
-	t.Helper()
+// listing is shared by the tests, because the go command takes seconds for it.
+var listing = sync.OnceValues(func() ([]byte, error) {
 	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports,Deps", module+"...")
 	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	return cmd.Output()
+})
+
+func packages(t *testing.T) []pkg {
+	t.Helper()
+	out, err := listing()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
 	var pkgs []pkg
-	for d := json.NewDecoder(out); ; {
+	for d := json.NewDecoder(bytes.NewReader(out)); ; {
 		var p pkg
 		if err := d.Decode(&p); errors.Is(err, io.EOF) {
 			break
@@ -43,9 +47,6 @@ func packages(t *testing.T) []pkg {
 			t.Fatal(err)
 		}
 		pkgs = append(pkgs, p)
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
 	}
 	if len(pkgs) < 20 {
 		t.Fatalf("go list found only %d packages", len(pkgs))

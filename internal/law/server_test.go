@@ -9,6 +9,41 @@ import (
 	"testing"
 )
 
+// TestLayers checks that a package below server imports only those of its own layer and of earlier ones. NAME/* stands for all
+// packages below NAME.
+func TestLayers(t *testing.T) {
+	layers := []struct{ name, packages string }{
+		{"foundation", "state seal alpn audit boot provider"},
+		{"derivation", "poolview change scaling dnszone reach desired plan why watch fsm/rules reconcile/planner"},
+		{"replication", "fsm consensus ca member cluster"},
+		{"action", "reconcile provider/* inquiry session fleet workflow zonekeys notify backup"},
+		{"service", "auth signin api rest console metrics tracing"},
+		{"wiring", "."},
+	}
+	layerOf := func(importPath string) int {
+		name, _ := filepath.Rel(module+"server", importPath)
+		top, _, nested := strings.Cut(name, "/")
+		for i, layer := range layers {
+			if names := strings.Fields(layer.packages); slices.Contains(names, name) || nested && slices.Contains(names, top+"/*") {
+				return i
+			}
+		}
+		t.Fatalf("%s is in no layer", importPath)
+		return 0
+	}
+	for _, p := range packages(t) {
+		if !below(p.ImportPath, "server") {
+			continue
+		}
+		own := layerOf(p.ImportPath)
+		for _, imported := range p.Imports {
+			if below(imported, "server") && layerOf(imported) > own {
+				t.Errorf("%s (%s) imports %s (%s)", p.ImportPath, layers[own].name, imported, layers[layerOf(imported)].name)
+			}
+		}
+	}
+}
+
 // TestPure checks that the packages which decide and explain have no I/O, clock or randomness, and stand only on each other and on
 // the values of a few more.
 func TestPure(t *testing.T) {
