@@ -76,15 +76,15 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 			assumptions[at.assumption] = true
 		}
 	}
+	known := spec.Assumptions()
 	s.Assumptions = slices.SortedFunc(maps.Keys(assumptions), func(a, b string) int {
-		return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(place(known, a), place(known, b)), cmp.Compare(a, b))
 	})
 	return s
 }
 
 // place follows spec.Assumptions. Checks, and what only a newer agent proves, come last.
-func place(assumption string) int {
-	known := spec.Assumptions()
+func place(known []string, assumption string) int {
 	if i := slices.Index(known, assumption); i >= 0 {
 		return i
 	}

@@ -171,11 +171,11 @@ func generatedPaths(spec *provisionrv1.PoolSpec) map[string]string {
 	for _, u := range spec.Users {
 		add(len(u.Limits) > 0, "from the limits of account "+u.Name, LimitsFile(u.Name))
 	}
-	add(spec.Timezone != "", "from spec.timezone", "/etc/timezone", "/etc/localtime")
-	add(spec.Locale != "", "from spec.locale", "/etc/default/locale", "/etc/locale.conf", "/etc/locale.gen")
-	add(len(spec.Filesystems) > 0, "from spec.filesystems", "/etc/fstab")
-	add(spec.Swap != nil, "from spec.swap", "/etc/fstab")
-	add(spec.TransparentHugePages != "", "from spec.transparentHugePages", "/etc/tmpfiles.d/provisionr-hugepages.conf")
+	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+		for _, file := range s.Owns {
+			generated[file] = "from " + s.path
+		}
+	}
 	return generated
 }
 

@@ -95,12 +95,9 @@ func checkSharedKernel(d *document, spec *provisionrv1.PoolSpec, kind string) {
 	for _, name := range slices.Sorted(maps.Keys(spec.GetSysctl())) {
 		shared(!strings.HasPrefix(sysctlPath(name), "net/"), under("spec.sysctl", name), "this kernel parameter")
 	}
-	shared(len(spec.GetModules()) > 0, "spec.modules", "the kernel's modules")
-	shared(spec.GetTransparentHugePages() != "", "spec.transparentHugePages", "this kernel setting")
-	shared(spec.GetSwap() != nil, "spec.swap", "swap")
-	shared(len(spec.GetFilesystems()) > 0, "spec.filesystems", "the disks")
-	shared(spec.GetOsPolicy().GetSelinux() != "", "spec.osPolicy.selinux", "SELinux")
-	shared(spec.GetOsPolicy().GetApparmor() != "", "spec.osPolicy.apparmor", "AppArmor")
+	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+		shared(s.Shared != "", s.path, s.Shared)
+	}
 }
 
 func checkPlacement(d *document, p *provisionrv1.Placement, kind string, rules *provisionrv1.ProviderTraits) {

@@ -12,19 +12,6 @@ import (
 
 var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
 
-// Assumptions returns the names of all proofs, as `provisionr verify` shows them. Most are checked by the machine itself, and some, such as
-// peer.dns, by its peers. A pool gets only the proofs that its spec needs.
-func Assumptions() []string {
-	return []string{
-		"os", "packages", "files", "users", "hostname", "dns.forward", "dns.reverse", "clock", "firewall", "services", "ssh",
-		"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "resolver", "ospolicy",
-		"firewall.egress", "vpn", "peer.dns", "peer.firewall", "vpn.peer",
-		"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
-		"hadoop.java", "hadoop.namenode", "hadoop.limits", "hadoop.disk", "hadoop.ports", "hadoop.exposure", "hadoop.hugepages", "hadoop.swappiness",
-		"hugepages", "startup",
-	}
-}
-
 func checkPool(d *document, p *provisionrv1.Pool) {
 	spec, name := p.GetSpec(), p.GetMetadata().GetName()
 	if last := slotName(name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {

@@ -37,9 +37,10 @@ func FitContainers(objects []*provisionrv1.Object, known func(name string) *prov
 func forContainers(spec *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	spec = proto.CloneOf(spec)
 	maps.DeleteFunc(spec.Sysctl, func(name, _ string) bool { return !strings.HasPrefix(sysctlPath(name), "net/") })
-	spec.TransparentHugePages, spec.Modules, spec.Swap, spec.Filesystems = "", nil, nil, nil
-	if spec.Hardware != nil {
-		spec.Hardware.Disks = nil
+	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+		if s.Skippable {
+			s.parent.Clear(s.field)
+		}
 	}
 	return spec
 }

@@ -181,37 +181,13 @@ func (b *base) attachConditions(ctx context.Context, cmd *raftlogv1.Command) err
 
 // changedBy returns the one object that a command changes. The name is empty if there is none.
 func changedBy(cmd *raftlogv1.Command) (kind, name string) {
-	switch c := cmd.GetKind().(type) {
-	case *raftlogv1.Command_ApplyObjects:
-		if objects := c.ApplyObjects.GetObjects(); len(objects) == 1 {
-			return strings.ToLower(strings.Replace(spec.KindOf(objects[0]), "VpnPeer", "vpn-peer", 1)) + "s", spec.Name(objects[0])
-		}
-	case *raftlogv1.Command_DeleteObject:
-		return c.DeleteObject.GetKind(), c.DeleteObject.GetName()
-	case *raftlogv1.Command_ScalePool:
-		return "pools", c.ScalePool.GetName()
-	case *raftlogv1.Command_PinImage:
-		return "pools", c.PinImage.GetPool()
-	case *raftlogv1.Command_SteerRollout:
-		return "pools", c.SteerRollout.GetPool()
-	case *raftlogv1.Command_AdoptMachine:
-		return "machines", c.AdoptMachine.GetId()
-	case *raftlogv1.Command_BeginReboot:
-		return "machines", c.BeginReboot.GetId()
-	case *raftlogv1.Command_ReplaceMachine:
-		return "machines", c.ReplaceMachine.GetId()
-	case *raftlogv1.Command_RemoveMachine:
-		return "machines", c.RemoveMachine.GetId()
-	case *raftlogv1.Command_LoseMachines:
-		return "providers", c.LoseMachines.GetProvider()
-	case *raftlogv1.Command_PutSecret:
-		return "secrets", c.PutSecret.GetSecret().GetMetadata().GetName()
-	case *raftlogv1.Command_SetRecord:
-		return "records", c.SetRecord.GetZone() + "/" + c.SetRecord.GetName()
-	case *raftlogv1.Command_AnswerGate:
-		return "workflow-runs", c.AnswerGate.GetRun()
-	case *raftlogv1.Command_SteerRun:
-		return "workflow-runs", c.SteerRun.GetRun()
+	if objects := cmd.GetApplyObjects().GetObjects(); len(objects) == 1 {
+		return strings.ToLower(strings.Replace(spec.KindOf(objects[0]), "VpnPeer", "vpn-peer", 1)) + "s", spec.Name(objects[0])
 	}
-	return "", ""
+	for field, value := range cmd.ProtoReflect().Range {
+		if object := proto.GetExtension(field.Options(), raftlogv1.E_Changes).(string); object != "" {
+			kind, name, _ = strings.Cut(spec.Fill(object, value), "/")
+		}
+	}
+	return kind, name
 }

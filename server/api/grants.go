@@ -5,22 +5,13 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// grantedFields are the fields of a pool's spec that a grant on the pool may change. The others reach beyond the pool: they
-// join networks, pass other pools' firewalls, claim DNS names or attach cloud identities. New fields are excluded by default.
-var grantedFields = []protoreflect.Name{
-	"size", "min_size", "keep_size", "os", "hardware", "spot", "ttl", "machine_ttl", "jobs",
-	"repositories", "packages", "downloads", "files", "variables", "users", "groups", "services", "endpoints",
-	"ntp", "firewall", "ssh", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "os_policy",
-	"transparent_huge_pages", "skip_in_containers", "safety", "verify", "mode", "rollout", "checks",
-}
 
 // withinGrants refuses objects by which the operator of single pools would gain access to anything else.
 func withinGrants(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
@@ -54,7 +45,8 @@ func beyondPool(before, after *provisionrv1.Pool) string {
 	fields := is.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if !slices.Contains(grantedFields, f.Name()) && (was.Has(f) != is.Has(f) || !was.Get(f).Equal(is.Get(f))) {
+		grantable := proto.GetExtension(f.Options(), provisionrv1.E_Grantable).(bool)
+		if !grantable && (was.Has(f) != is.Has(f) || !was.Get(f).Equal(is.Get(f))) {
 			return "changing spec." + f.JSONName()
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // needsFilter reports whether the responses of a method may contain rows that the caller may not see.
 func (s *Session) needsFilter(method string) bool {
-	return s.RoleOn("") < provisionrv1.Role_ROLE_VIEWER && scopes[method] == filtered
+	return s.RoleOn("") < provisionrv1.Role_ROLE_VIEWER && scopeOf(method) == filtered
 }
 
 // filterLists removes the rows that the caller may not see from every list in a response.

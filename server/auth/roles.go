@@ -52,7 +52,7 @@ func (d *Door) May(s *Session, method, pool string) bool {
 	if d.authorise(s, method, nil) != nil {
 		return false
 	}
-	return s.RoleOn(pool) >= d.roles[method] || scopes[method] == noPool || scopes[method] == filtered && pool == ""
+	return s.RoleOn(pool) >= d.roles[method] || scopeOf(method) == noPool || scopeOf(method) == filtered && pool == ""
 }
 
 // authorise decides whether the caller may make a request. For a nil request it decides whether any could be allowed.
@@ -64,13 +64,13 @@ func (d *Door) authorise(s *Session, method string, req any) error {
 	switch {
 	case !known:
 		return errs.New(errs.Denied, "cannot call %s: the API has no such method", method)
-	case s.RoleOn("") >= required, scopes[method] == noPool:
+	case s.RoleOn("") >= required, scopeOf(method) == noPool:
 		return nil
 	case len(s.grants) == 0:
 		return errs.New(errs.Denied, "cannot call %s: it needs the role %s, and %s %q has the role %s",
 			method, roleName(required), s.Caller.GetKind(), s.Caller.GetName(), roleName(s.RoleOn(""))).
 			WithHint("ask an admin to raise the user's or the token's role")
-	case scopes[method] == wholeCluster:
+	case scopeOf(method) == wholeCluster:
 		return s.lacks(method, required, "the whole cluster")
 	case req != nil && slices.ContainsFunc(d.poolsOf(method, req), func(pool string) bool { return s.RoleOn(pool) < required }):
 		// The message is the same whether or not the target exists.

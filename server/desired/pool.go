@@ -55,9 +55,6 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 	c := &agentv1.PoolComponent{
 		Name: p.GetMetadata().GetName(), Files: files, Firewall: rules.Table(p.GetMetadata().GetName(), cidr, poolsOf), Repositories: repositories, Downloads: downloads,
 		MaxClockOffset: durationpb.New(defaultMaxOffset),
-		Variables:      maps.Clone(spec.GetVariables()),
-		Aliases:        slices.Clone(spec.GetAliases()),
-		Roles:          slices.Clone(spec.GetRoles()),
 		Audit:          spec.GetMode() == "audit",
 		Ssh: &agentv1.Ssh{
 			PasswordLogin: spec.GetSsh().GetPasswordLogin(), Settings: maps.Clone(spec.GetSsh().GetSettings()),
@@ -68,14 +65,6 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 	}
 	if offset := spec.GetNtp().GetMaxOffset(); offset != nil {
 		c.MaxClockOffset = durationpb.New(offset.AsDuration())
-	}
-	for _, pkg := range spec.GetPackages() {
-		c.Packages = append(c.Packages, &agentv1.Package{
-			Name: pkg.GetName(), Version: pkg.GetVersion(), Absent: pkg.GetAbsent(), Hold: pkg.GetHold(), Repository: pkg.GetRepository(),
-		})
-	}
-	for _, g := range spec.GetGroups() {
-		c.Groups = append(c.Groups, &agentv1.Group{Name: g.GetName(), Gid: g.GetGid(), System: g.GetSystem(), Absent: g.GetAbsent()})
 	}
 	for _, u := range spec.GetUsers() {
 		shell := u.GetShell()
@@ -95,6 +84,7 @@ func poolComponent(p *provisionrv1.Pool, cidr string, poolsOf func(role string) 
 		addLimits(c, u)
 	}
 	systemOf(c, spec)
+	copySettings(c, spec)
 	return c, nil
 }
 

@@ -2,8 +2,6 @@ package desired
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"strings"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -17,13 +15,8 @@ const (
 	labelSize = 11
 )
 
-// systemOf maps what belongs to the operating system: the kernel, the locale, disks, the network, updates.
+// systemOf maps what belongs to the operating system: disks and updates.
 func systemOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
-	c.Sysctl, c.Timezone, c.Locale = maps.Clone(spec.GetSysctl()), spec.GetTimezone(), spec.GetLocale()
-	c.TransparentHugePages = spec.GetTransparentHugePages()
-	for _, m := range spec.GetModules() {
-		c.Modules = append(c.Modules, &agentv1.KernelModule{Name: m.GetName(), Options: m.GetOptions(), Absent: m.GetAbsent()})
-	}
 	if s := spec.GetSwap(); s != nil {
 		c.Swap = &agentv1.Swap{SizeMib: s.GetSizeMib(), Path: cmp.Or(s.GetPath(), defaultSwap)}
 	}
@@ -36,12 +29,6 @@ func systemOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
 			Path: f.GetPath(), Disk: f.GetDisk(), Device: f.GetDevice(), Type: cmp.Or(f.GetType(), defaultFilesystem),
 			Options: options, Partition: f.GetPartition(), Label: cmp.Or(f.GetLabel(), labelOf(f.GetPath())),
 		})
-	}
-	if n := spec.GetNetworking(); n != nil {
-		c.Networking = &agentv1.Networking{Mtu: n.GetMtu(), Addresses: slices.Clone(n.GetAddresses())}
-		for _, r := range n.GetRoutes() {
-			c.Networking.Routes = append(c.Networking.Routes, &agentv1.Route{To: r.GetTo(), Via: r.GetVia(), Metric: r.GetMetric()})
-		}
 	}
 	if p := spec.GetOsPolicy(); p != nil {
 		c.OsPolicy = &agentv1.OsPolicy{

@@ -55,6 +55,11 @@ type planner struct {
 	peers   int
 	// opinions is a buffer that judge reuses.
 	opinions []opinion
+	// required remembers the last result of requiredProofs.
+	required struct {
+		of     *provisionrv1.PoolSpec
+		proofs []string
+	}
 	// around counts silent agents per pool, provider and network. It is built on first use.
 	around map[failureDomain]*agentCount
 	// works holds the workflow step in progress on each machine, by machine id.

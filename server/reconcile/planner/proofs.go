@@ -3,12 +3,12 @@ package planner
 import (
 	"cmp"
 	"fmt"
-	"math/bits"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -107,7 +107,7 @@ func notYet(what string) *provisionrv1.Failure {
 func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []opinion) {
 	id := m.GetMetadata().GetName()
 	allowed := pool.GetSpec().GetVerify().GetUnprovable()
-	own, missing := 0, requiredExtras(pool.GetSpec())
+	own := 0
 	var wrong, lacks *provisionrv1.Failure
 	// A machine has few observers, and there are many machines: a short list is quicker than a map.
 	peers := p.opinions[:0]
@@ -130,7 +130,6 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 			wrong = poolview.Root(wrong, bad)
 		default:
 			own++
-			missing.remove(proof.GetAssumption())
 		}
 	}
 	p.opinions = peers
@@ -139,12 +138,10 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 		return refuted, wrong, peers
 	case own == 0:
 		return waiting, notYet("nothing is proven yet"), peers
-	case missing.any():
-		return waiting, notYet(missing.first() + " is not proven yet"), peers
 	}
-	for _, c := range pool.GetSpec().GetChecks() {
-		if name := state.CheckAssumption(c); p.Snapshot.Proof(id, name, id) == nil {
-			return waiting, notYet(name + " is not proven yet"), peers // The agent may predate checks.
+	for _, name := range p.requiredProofs(pool.GetSpec()) {
+		if p.Snapshot.Proof(id, name, id) == nil {
+			return waiting, notYet(name + " is not proven yet"), peers
 		}
 	}
 	// The check may depend on a change that is waiting for the machine's turn.
@@ -165,59 +162,15 @@ func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, p
 	})
 }
 
-// extras are the assumptions that a machine proves only if its pool asks for them. An older agent omits those it does not support, and must
-// not count as ready.
-var extras = [...]string{
-	"repositories", "downloads", "sysctl", "modules", "timezone", "locale", "swap", "filesystems", "network", "vpn", "ospolicy", "firewall.egress",
-	"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock",
-	"hadoop.java", "hugepages", "startup",
-}
-
-// extraSet is a bit set of extras, which avoids an allocation for each machine in each plan.
-type extraSet uint32
-
-func (e *extraSet) add(wanted bool, names ...string) {
-	for _, name := range names {
-		if at := slices.Index(extras[:], name); wanted && at >= 0 {
-			*e |= 1 << at
+// requiredProofs returns the proofs that a pool asks for. An older agent omits those it does not support, and must not count as ready.
+func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
+	if p.required.of != pool {
+		p.required.of, p.required.proofs = pool, spec.RequiredProofs(pool)
+		for _, c := range pool.GetChecks() {
+			p.required.proofs = append(p.required.proofs, state.CheckAssumption(c))
 		}
 	}
-}
-
-func (e *extraSet) remove(name string) {
-	if *e != 0 {
-		if at := slices.Index(extras[:], name); at >= 0 {
-			*e &^= 1 << at
-		}
-	}
-}
-
-func (e extraSet) any() bool { return e != 0 }
-
-func (e extraSet) first() string { return extras[bits.TrailingZeros32(uint32(e))] }
-
-// requiredExtras returns the extras that a pool requires.
-func requiredExtras(spec *provisionrv1.PoolSpec) extraSet {
-	var e extraSet
-	n, o := spec.GetNetworking(), spec.GetOsPolicy()
-	e.add(len(spec.GetRepositories()) > 0, "repositories")
-	e.add(len(spec.GetDownloads()) > 0, "downloads")
-	e.add(len(spec.GetSysctl()) > 0, "sysctl")
-	e.add(len(spec.GetModules()) > 0, "modules")
-	e.add(spec.GetTimezone() != "", "timezone")
-	e.add(spec.GetLocale() != "", "locale")
-	e.add(spec.GetSwap() != nil, "swap")
-	e.add(len(spec.GetFilesystems()) > 0, "filesystems")
-	e.add(n.GetMtu() > 0 || len(n.GetAddresses())+len(n.GetRoutes()) > 0, "network")
-	e.add(spec.GetVpn() != nil, "vpn")
-	e.add(o.GetUnattendedUpgrades() != "" || o.GetSelinux() != "" || o.GetApparmor() != "", "ospolicy")
-	e.add(len(spec.GetFirewall().GetEgress()) > 0 && !spec.GetFirewall().GetDisabled(), "firewall.egress")
-	e.add(slices.Contains(spec.GetVerify().GetProfiles(), "hadoop"),
-		"hadoop.fqdn", "hadoop.address", "hadoop.ptr", "hadoop.getent", "hadoop.loopback", "hadoop.clock")
-	e.add(spec.GetVerify().GetHadoopConfig() != "", "hadoop.java")
-	e.add(spec.GetTransparentHugePages() != "", "hugepages")
-	e.add(slices.ContainsFunc(spec.GetServices(), func(s *provisionrv1.Service) bool { return len(s.GetWaitFor()) > 0 || s.GetInitialize() != nil }), "startup")
-	return e
+	return p.required.proofs
 }
 
 // livePeers counts the machines of the current pool that are expected to check their peers.
