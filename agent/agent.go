@@ -168,7 +168,7 @@ func New(c Config) (*Agent, error) {
 	})
 	a.proofs = newProofs(prover, &a.state, a.settling.now)
 	a.proofs.last, a.proofs.done, a.proofs.examine = a.lastRun.Load, a.proven, c.Parts.Examine
-	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir)); err != nil {
+	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
 		return nil, err
 	}
 	if err := a.wire(boot); err != nil {

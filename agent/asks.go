@@ -167,7 +167,7 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 	s, err := desired.Decode(p.Desired, func(hash []byte) ([]byte, bool) {
 		body, ok := bodies[string(hash)]
 		return body, ok
-	})
+	}, Validate)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 
 // cached reads the desired state that the agent last received.
 func cached(h *host.Host) (*desired.State, error) {
-	state, err := cache.Read(filepath.Join(h.Root, CacheDir))
+	state, err := cache.Read(filepath.Join(h.Root, CacheDir), Validate)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net/netip"
 	"runtime/debug"
@@ -14,11 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/health"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
-	"github.com/provisionr/provisionr/agent/resource/file"
-	"github.com/provisionr/provisionr/agent/resource/locale"
 	"github.com/provisionr/provisionr/agent/resource/resolver"
-	"github.com/provisionr/provisionr/agent/resource/timezone"
-	"github.com/provisionr/provisionr/agent/resource/user"
 	"github.com/provisionr/provisionr/agent/stub"
 	"github.com/provisionr/provisionr/agent/watch"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -40,11 +35,9 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 	examiner := health.New(h)
 	return Parts{
 		Resources: Resources,
-		Adopt: func(s *desired.State, h *host.Host) error {
-			return errors.Join(user.Adopt(s, h), file.Adopt(s, h), timezone.Adopt(s, h), locale.Adopt(s, h))
-		},
+		Adopt:     adopt,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
-			return prove.New(prove.Config{Host: h, Results: last})
+			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last})
 		},
 		Stub: names,
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {

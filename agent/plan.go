@@ -1,9 +1,16 @@
 package agent
 
 import (
+	"cmp"
+	"errors"
+	"slices"
+
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/prove/hadoop"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/download"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
@@ -29,16 +36,49 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/vpn"
 )
 
-// Resources returns all resources of a desired state, in the order used unless one declares a dependency: names and time, kernel
-// and disks, software and accounts, their consumers, and last those that can break connectivity or be affected by its loss.
-func Resources(s *desired.State, h *host.Host) []converge.Resource {
-	var all []converge.Resource
-	for _, kind := range []func(*desired.State, *host.Host) []converge.Resource{
-		hosts.New, resolver.New, proxy.New, ospolicy.New, timezone.New, module.New, sysctl.New, hugepages.New, filesystem.New, swap.New,
-		repo.New, pkg.New, locale.New, group.New, user.New, download.New, file.New, ntp.New, network.New, sshd.New, firewall.New, vpn.New,
-		service.New,
-	} {
-		all = append(all, kind(s, h)...)
+// Kinds returns all kinds of resources, in the order used unless a resource declares a dependency: names and time, kernel and disks,
+// software and accounts, their consumers, and last those that can break connectivity or be affected by its loss.
+func Kinds() []resource.Kind {
+	all := []resource.Kind{
+		hosts.Kind, resolver.Kind, proxy.Kind, ospolicy.Kind, timezone.Kind, module.Kind, sysctl.Kind, hugepages.Kind, filesystem.Kind,
+		swap.Kind, repo.Kind, pkg.Kind, locale.Kind, group.Kind, user.Kind, download.Kind, file.Kind, ntp.Kind, network.Kind, sshd.Kind,
+		firewall.Kind, vpn.Kind,
 	}
+	return append(all, service.Kind(all))
+}
+
+// Validate checks the settings of all kinds. Every desired state passes it when it is decoded.
+func Validate(s *desired.State, v *desired.Validator) {
+	for _, k := range Kinds() {
+		if k.Validate != nil {
+			k.Validate(s, v)
+		}
+	}
+}
+
+// Resources returns all resources of a desired state.
+func Resources(s *desired.State, h *host.Host) (all []converge.Resource) {
+	for _, k := range Kinds() {
+		all = append(all, k.New(s, h)...)
+	}
+	return all
+}
+
+func adopt(s *desired.State, h *host.Host) (err error) {
+	for _, k := range Kinds() {
+		if k.Adopt != nil {
+			err = errors.Join(err, k.Adopt(s, h))
+		}
+	}
+	return err
+}
+
+// Proofs returns all proofs that a machine can make about itself, in the order in which they are shown.
+func Proofs() []prove.Proof {
+	all := slices.Concat(prove.Common, hadoop.Proofs)
+	for _, k := range Kinds() {
+		all = append(all, k.Proofs...)
+	}
+	slices.SortFunc(all, func(a, b prove.Proof) int { return cmp.Compare(a.Name, b.Name) })
 	return all
 }

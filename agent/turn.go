@@ -31,11 +31,14 @@ func turnMessage(interrupts []string) string {
 	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
 }
 
-// kinds maps a proof to the resource kinds that it covers, if those can wait for a turn.
-var kinds = map[string][]string{
-	"packages": {"package"}, "files": {"file"}, "users": {"user", "group", "account"}, "downloads": {"download"}, "services": {"service", "daemon"},
-	"network": {"network"}, "filesystems": {"filesystem"}, "locale": {"locale"}, "startup": {"startup"},
-	"resolver": {"resolver"},
+// waitingKinds returns the kinds of resources that a proof covers, if those can wait for a turn.
+func waitingKinds(assumption string) []string {
+	for _, q := range Proofs() {
+		if q.Waits && q.Name.Assumption() == assumption {
+			return q.Covers
+		}
+	}
+	return nil
 }
 
 // excuseDeferred passes proofs that fail only because a change is deferred. The machine still works as before and must stay in
@@ -48,7 +51,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil {
 			continue
 		}
-		if why := onlyWaits(run, kinds[p.Assumption]); why != "" {
+		if why := onlyWaits(run, waitingKinds(p.Assumption)); why != "" {
 			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxInterrupt), ""
 		}
 	}
@@ -58,7 +61,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 // or defer that difference, and a round follows the run.
 func keepUnreached(set, earlier []*agentv1.Proof) {
 	for i, p := range set {
-		differs := p.State == agentv1.ProofState_PROOF_STATE_FAILED && p.Failure == nil && kinds[p.Assumption] != nil
+		differs := p.State == agentv1.ProofState_PROOF_STATE_FAILED && p.Failure == nil && waitingKinds(p.Assumption) != nil
 		if j := slices.IndexFunc(earlier, func(e *agentv1.Proof) bool { return e.Assumption == p.Assumption }); differs && j >= 0 {
 			set[i] = earlier[j]
 		}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -100,7 +101,7 @@ func usable(objects []*provisionrv1.Object) error {
 		}
 		c, err := compiler.Compile(store.Read(), "m-"+spec.Name(o))
 		if err == nil {
-			_, err = desired.Decode(c.Desired, c.Body)
+			_, err = desired.Decode(c.Desired, c.Body, agent.Validate)
 		}
 		all = append(all, err)
 	}

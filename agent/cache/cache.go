@@ -34,7 +34,8 @@ const (
 
 // Cache is the desired state on disk. It is safe for concurrent use.
 type Cache struct {
-	root *os.Root
+	root     *os.Root
+	validate func(*desired.State, *desired.Validator)
 
 	mu      sync.Mutex
 	have    map[string]bool // hashes of the components that were intact when last read
@@ -45,7 +46,8 @@ type Cache struct {
 }
 
 // Open opens the cache in a directory, which is made if it is missing. Damaged files are dropped. Close it when done.
-func Open(dir string) (*Cache, error) {
+// Every state is decoded with validate.
+func Open(dir string, validate func(*desired.State, *desired.Validator)) (*Cache, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, errs.New(errs.Internal, "cannot make cache directory: %w", err)
 	}
@@ -53,7 +55,7 @@ func Open(dir string) (*Cache, error) {
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot open cache: %w", err)
 	}
-	c := &Cache{root: root, have: make(map[string]bool), unsaved: make(map[string][]byte)}
+	c := &Cache{root: root, validate: validate, have: make(map[string]bool), unsaved: make(map[string][]byte)}
 	if err := c.load(); err != nil {
 		return nil, errors.Join(errs.New(errs.Internal, "cannot load cache: %w", err), root.Close())
 	}
@@ -65,13 +67,13 @@ func (c *Cache) Close() error { return c.root.Close() }
 
 // Read returns the desired state in a cache directory that another process may be using; it changes nothing.
 // The result is nil if no complete state exists.
-func Read(dir string) (*desired.State, error) {
+func Read(dir string, validate func(*desired.State, *desired.Validator)) (*desired.State, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "cannot open cache: %w", err)
 	}
 	defer root.Close()
-	c := &Cache{root: root, have: make(map[string]bool)}
+	c := &Cache{root: root, validate: validate, have: make(map[string]bool)}
 	data, err := c.read(desiredFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -205,7 +207,7 @@ func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(e
 func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state, err := desired.Decode(d, c.body)
+	state, err := desired.Decode(d, c.body, c.validate)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +285,7 @@ func (c *Cache) Load() *desired.State {
 	if c.desired == nil {
 		return nil
 	}
-	state, err := desired.Decode(c.desired, c.body)
+	state, err := desired.Decode(c.desired, c.body, c.validate)
 	if err != nil {
 		// Written by an agent of another version, or damaged since it was opened: the server sends it again.
 		c.desired = nil

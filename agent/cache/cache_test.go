@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/agent/cache"
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -39,7 +40,7 @@ func state(t *testing.T, value string) (*agentv1.Desired, []blob) {
 
 func open(t *testing.T, dir string) *cache.Cache {
 	t.Helper()
-	c, err := cache.Open(dir)
+	c, err := cache.Open(dir, acceptAll)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +74,7 @@ func TestReload(t *testing.T) {
 	}
 	fill(t, c, "one")
 	d := fill(t, c, "two")
-	if s, err := cache.Read(dir); err != nil || s == nil || s.Pool.Variables["v"] != "two" {
+	if s, err := cache.Read(dir, acceptAll); err != nil || s == nil || s.Pool.Variables["v"] != "two" {
 		t.Errorf("read %+v, %v", s, err)
 	}
 	again := open(t, dir)
@@ -113,7 +114,7 @@ func TestDamage(t *testing.T) {
 			dir := t.TempDir()
 			d := fill(t, open(t, dir), "one")
 			tt.damage(t, dir, d)
-			if s, err := cache.Read(dir); err != nil || s != nil {
+			if s, err := cache.Read(dir, acceptAll); err != nil || s != nil {
 				t.Errorf("read %+v, %v", s, err)
 			}
 			c := open(t, dir)
@@ -172,3 +173,5 @@ func truncate(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 }
+
+func acceptAll(*desired.State, *desired.Validator) {}

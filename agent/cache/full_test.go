@@ -24,7 +24,7 @@ func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
 	if got := c.Load().Pool.Variables["v"]; got != "two" {
 		t.Errorf("in memory: got %q, want two", got)
 	}
-	if s, err := cache.Read(dir); s != nil || err != nil {
+	if s, err := cache.Read(dir, acceptAll); s != nil || err != nil {
 		t.Errorf("on the full disk: got %v, %v, want no outdated state", s, err)
 	}
 	if err := os.Remove(filler); err != nil {
@@ -33,7 +33,7 @@ func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := cache.Read(dir); s == nil || s.Pool.Variables["v"] != "two" {
+	if s, err := cache.Read(dir, acceptAll); s == nil || s.Pool.Variables["v"] != "two" {
 		t.Errorf("after space was freed: got %v, %v, want two", s, err)
 	}
 }

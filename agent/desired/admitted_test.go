@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/agent/desired"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -72,7 +71,7 @@ func full() *parts {
 // What servers admit must not be refused here: it would stop every machine of its pool.
 func TestDecodeAcceptsWhatIsAdmitted(t *testing.T) {
 	p := full()
-	s, err := desired.Decode(p.encode(t))
+	s, err := p.decode(t)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +160,7 @@ func refused() []refusal {
 		{"locale", func(p *parts) { p.pool.Locale = "C\nLD_PRELOAD=x" }, "locale"},
 		{"swap", func(p *parts) { p.pool.Swap.Path = "/a b" }, "swap"},
 		{"mount", func(p *parts) { p.pool.Filesystems[0].Path = "/data x" }, "file system"},
-		{"mount twice", func(p *parts) { p.pool.Filesystems[1].Path = "/data" }, "duplicate"},
+		{"mount twice", func(p *parts) { p.pool.Filesystems[1].Path = "/data" }, "twice"},
 		{"disk and device", func(p *parts) { p.pool.Filesystems[0].Device = "/dev/vdb" }, "one disk"},
 		{"device", func(p *parts) { p.pool.Filesystems[1].Device = "/dev/../etc/passwd" }, "device"},
 		{"file system", func(p *parts) { p.pool.Filesystems[0].Type = "btrfs" }, "type"},

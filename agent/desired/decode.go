@@ -56,8 +56,8 @@ type slot struct {
 }
 
 // Decode builds the State for a Desired message. Body returns a component's body by its hash. Unknown components, which a newer
-// server may send, are ignored. All errors have kind errs.Invalid; the result obeys every bound of the proto definitions.
-func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool)) (*State, error) {
+// server may send, are ignored. Validate checks the resources' settings. All errors have kind errs.Invalid.
+func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool), validate func(*State, *Validator)) (*State, error) {
 	if err := Check(d); err != nil {
 		return nil, err
 	}
@@ -106,8 +106,10 @@ func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool)) (*State, 
 		}
 		slices.SortStableFunc(members, func(a, b *agentv1.Member) int { return cmp.Compare(a.GetIndex(), b.GetIndex()) })
 	}
-	if err := s.validate(); err != nil {
-		return nil, err
+	v := &Validator{seen: map[[2]string]bool{}}
+	validateCommon(s, v)
+	if validate(s, v); v.err != nil {
+		return nil, v.err
 	}
 	return s, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -73,10 +74,15 @@ func (p *parts) encode(t testing.TB) (*agentv1.Desired, func([]byte) ([]byte, bo
 	return d, func(h []byte) ([]byte, bool) { b, ok := bodies[string(h)]; return b, ok }
 }
 
+func (p *parts) decode(t testing.TB) (*desired.State, error) {
+	d, body := p.encode(t)
+	return desired.Decode(d, body, agent.Validate)
+}
+
 func TestDecode(t *testing.T) {
 	d, body := example().encode(t)
 	d.Components = append(d.Components, &agentv1.ComponentRef{Name: "of-the-future", Hash: make([]byte, sha256.Size)})
-	s, err := desired.Decode(d, body)
+	s, err := desired.Decode(d, body, agent.Validate)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +98,7 @@ func TestDecode(t *testing.T) {
 	}
 	changed := example()
 	changed.ready.Members = changed.ready.Members[1:]
-	again, err := desired.Decode(changed.encode(t))
+	again, err := changed.decode(t)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,14 +112,14 @@ func TestDecodeRefuses(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p := full()
 			tt.change(p)
-			_, err := desired.Decode(p.encode(t))
+			_, err := p.decode(t)
 			if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("error %v, want one with %q", err, tt.want)
 			}
 		})
 	}
 	d, _ := example().encode(t)
-	if _, err := desired.Decode(d, func([]byte) ([]byte, bool) { return nil, false }); !errs.Is(err, errs.Invalid) {
+	if _, err := desired.Decode(d, func([]byte) ([]byte, bool) { return nil, false }, agent.Validate); !errs.Is(err, errs.Invalid) {
 		t.Errorf("missing body: %v", err)
 	}
 	d.Components = d.Components[1:]
@@ -139,7 +145,7 @@ func FuzzDecode(f *testing.F) {
 			h[0] = byte(i)
 			d.Components = append(d.Components, &agentv1.ComponentRef{Name: name, Hash: h})
 		}
-		s, err := desired.Decode(d, func(h []byte) ([]byte, bool) { return bodies[h[0]], true })
+		s, err := desired.Decode(d, func(h []byte) ([]byte, bool) { return bodies[h[0]], true }, agent.Validate)
 		if err != nil {
 			if !errs.Is(err, errs.Invalid) {
 				t.Errorf("kind %s", errs.KindOf(err))

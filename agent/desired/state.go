@@ -5,7 +5,6 @@ package desired
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -86,9 +85,4 @@ func (s *State) Peers() []*agentv1.Member {
 		}
 	}
 	return peers
-}
-
-// HasStartup reports whether any service waits for a port or is initialized.
-func (s *State) HasStartup() bool {
-	return slices.ContainsFunc(s.Pool.GetServices(), func(u *agentv1.Service) bool { return len(u.WaitFor) > 0 || u.Initialize != nil })
 }

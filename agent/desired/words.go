@@ -1,129 +1,74 @@
 package desired
 
 import (
+	"net"
+	"net/netip"
+	"path"
 	"slices"
+	"strconv"
 	"strings"
 )
 
-// These rules repeat the servers' validation, because resources put the strings into files and commands. They avoid regular
-// expressions, which would take longer to compile at each start than the state takes to read.
+// The rules for a [Validator]. None accepts the empty string. All strings of a decoded state are valid UTF-8.
 
-// lowers reports whether s has only lower-case letters, digits and the characters in more.
-func lowers(s, more string) bool {
-	for i := range len(s) {
-		if c := s[i]; !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || strings.IndexByte(more, c) >= 0) {
-			return false
-		}
+// Made returns a rule that accepts ASCII letters, digits and the characters in more.
+func Made(more string) func(string) bool {
+	return func(s string) bool {
+		return s != "" && !strings.ContainsFunc(s, func(c rune) bool {
+			return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune(more, c))
+		})
 	}
-	return true
 }
 
-// letters is like lowers, but also allows upper case.
-func letters(s, more string) bool {
-	for i := range len(s) {
-		if c := s[i] | 0x20; !(c >= 'a' && c <= 'z' || s[i] >= '0' && s[i] <= '9' || strings.IndexByte(more, s[i]) >= 0) {
-			return false
-		}
-	}
-	return true
+// Name is like [Made], but refuses what starts like an option, a relative path or an absolute one.
+func Name(more string) func(string) bool {
+	return func(s string) bool { return Made(more)(s) && !strings.ContainsAny(s[:1], "-./") }
 }
 
-// within reports whether the length of s is in an inclusive range.
-func within(s string, least, most int) bool { return len(s) >= least && len(s) <= most }
-
-// enclosed reports whether s begins and ends with a lower-case letter, a digit or a character in more.
-func enclosed(s, more string) bool {
-	return s != "" && lowers(s[:1], more) && lowers(s[len(s)-1:], more)
+// OneOf returns a rule that accepts only the given values.
+func OneOf(values ...string) func(string) bool {
+	return func(s string) bool { return slices.Contains(values, s) }
 }
 
-// isLabel reports whether s is an object name: a lower-case label of RFC 1123 section 2.1.
-func isLabel(s string) bool { return within(s, 1, 63) && lowers(s, "-") && enclosed(s, "") }
+// IsLine reports whether s has no control character.
+func IsLine(s string) bool {
+	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f })
+}
 
-// isHost reports whether s is a lower-case DNS name. Underscores are allowed.
+// IsWord reports whether s has neither space nor control character.
+func IsWord(s string) bool { return IsLine(s) && !strings.Contains(s, " ") }
+
+// IsPath reports whether s is a clean absolute path other than "/".
+func IsPath(s string) bool { return path.IsAbs(s) && path.Clean(s) == s && s != "/" && IsLine(s) }
+
+// IsAccount reports whether s can name a user or group. Programs would take a number for an ID.
+func IsAccount(s string) bool { return Name("_-.")(s) && (s[0] < '0' || s[0] > '9') }
+
+// IsAddress reports whether s is an IP address without a zone.
+func IsAddress(s string) bool {
+	a, err := netip.ParseAddr(s)
+	return err == nil && a.Zone() == ""
+}
+
+// IsRange reports whether s is an address with a prefix length.
+func IsRange(s string) bool {
+	_, err := netip.ParsePrefix(s)
+	return err == nil
+}
+
+// IsHostPort reports whether s is a name or an address, and a port.
+func IsHostPort(s string) bool {
+	host, port, _ := net.SplitHostPort(s)
+	n, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && n > 0 && (IsAddress(host) || isHost(host))
+}
+
+// isHost reports whether s is a DNS name. Underscores are allowed.
 func isHost(s string) bool {
 	for label := range strings.SplitSeq(s, ".") {
-		if !within(label, 1, 63) || !lowers(label, "-_") || !enclosed(label, "_") {
+		if len(label) > 63 || !Name("-_")(label) {
 			return false
 		}
 	}
 	return true
 }
-
-func isPackage(s string) bool { return within(s, 2, 128) && lowers(s, "+.-") && lowers(s[:1], "") }
-
-// isVersion reports whether s is empty or can be a version of a package.
-func isVersion(s string) bool {
-	return s == "" || s[0] >= '0' && s[0] <= '9' && letters(s, ".+:~-")
-}
-
-func isUser(s string) bool { return isOwner(s) && lowers(s, "_-.") }
-
-// isOwner is like isUser, but allows upper case, which packages use in names such as Debian-exim.
-func isOwner(s string) bool {
-	return within(s, 1, 32) && letters(s, "_-.") && s[0] != '-' && s[0] != '.' && (s[0] < '0' || s[0] > '9')
-}
-
-func isRepository(s string) bool { return lowers(s, "-_.") && enclosed(s, "") }
-
-// isNoProxy reports whether s can be in a list of hosts without proxy.
-func isNoProxy(s string) bool { return s != "" && letters(s, ".:/*-") }
-
-// isKey reports whether s is a public key without comment: a type and base64.
-func isKey(s string) bool {
-	kind, key, found := strings.Cut(s, " ")
-	key = strings.TrimRight(key, "=")
-	return found && kind != "" && lowers(kind, "@.-") && key != "" && letters(key, "+/")
-}
-
-// isProgram reports whether s is a program and its architecture.
-func isProgram(s string) bool {
-	name, arch, found := strings.Cut(s, "/")
-	return found && name != "" && lowers(name, "-") && arch != "" && lowers(arch, "")
-}
-
-var unitTypes = []string{"service", "socket", "timer", "target", "path", "mount", "automount", "swap", "slice"}
-
-func isUnit(s string) bool {
-	dot := strings.LastIndexByte(s, '.')
-	return dot > 0 && dot <= 255 && letters(s[:dot], `:_.@\-`) && slices.Contains(unitTypes, s[dot+1:])
-}
-
-// isKeyword reports whether s can be a setting of sshd.
-func isKeyword(s string) bool {
-	return within(s, 2, 63) && letters(s, "") && (s[0] < '0' || s[0] > '9')
-}
-
-func isSysctl(s string) bool {
-	return within(s, 2, 128) && s[0] >= 'a' && s[0] <= 'z' && letters(s, "_.*/-")
-}
-
-func isModule(s string) bool { return within(s, 1, 63) && letters(s, "_-") }
-
-// isTimezone reports whether s is empty or can be the name of a time zone.
-func isTimezone(s string) bool {
-	if s == "" {
-		return true
-	}
-	for part := range strings.SplitSeq(s, "/") {
-		if part == "" || !letters(part, "_+-") {
-			return false
-		}
-	}
-	return true
-}
-
-// isLocale reports whether s is empty or can be LANGUAGE.CODESET@MODIFIER, of which the latter two may be missing.
-func isLocale(s string) bool {
-	if s == "" {
-		return true
-	}
-	rest, modifier, modified := strings.Cut(s, "@")
-	language, codeset, coded := strings.Cut(rest, ".")
-	word := func(s string) bool { return s != "" && letters(s, "_-") }
-	return word(language) && (!coded || word(codeset)) && (!modified || word(modifier))
-}
-
-// isOption reports whether s can be an option of mount(8).
-func isOption(s string) bool { return s != "" && letters(s, "_.=:-") }
-
-func isFilesystemLabel(s string) bool { return within(s, 0, 11) && letters(s, "_-") }

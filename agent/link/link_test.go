@@ -56,7 +56,7 @@ func start(t *testing.T, h host.Host) (r *rig, stop func()) {
 	if r.identity, err = identity.Open(identity.Config{Host: h, Logger: logger}); err != nil {
 		t.Fatal(err)
 	}
-	store, err := cache.Open(filepath.Join(h.Root, "cache"))
+	store, err := cache.Open(filepath.Join(h.Root, "cache"), func(*desired.State, *desired.Validator) {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
-	ntpresource "github.com/provisionr/provisionr/agent/resource/ntp"
 	"github.com/provisionr/provisionr/internal/ntp"
 )
 
@@ -19,32 +18,32 @@ const (
 	timeTries      = 3
 )
 
-// clock compares the machine's clock with the first of its time servers that answers.
-func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
+// Clock compares the machine's clock with the first of its time servers that answers.
+func (p *Prover) Clock(ctx context.Context, s *desired.State) Verdict {
 	most := s.Pool.GetMaxClockOffset().AsDuration()
 	if most <= 0 {
 		most = defaultOffset
 	}
 	expected := "within " + most.String() + " of its time servers"
 	note := ""
-	if may, err := ntpresource.MaySetClock(p.host); err == nil && !may {
+	if may, err := p.Host.MaySetClock(); err == nil && !may {
 		note = "; observed only: this machine may not set its clock"
 	}
 	servers := s.Machine.GetNtpServers()
 	server, best := p.firstTime(ctx, servers[:min(len(servers), maxTimeServers)])
 	if server == "" {
 		if known, off := p.known.now(time.Now()); known != "" && off <= most {
-			return proven(expected, "within "+most.String()+" of "+known+note)
+			return Proven(expected, "within "+most.String()+" of "+known+note)
 		}
-		return unprovable(expected, "no time server answers"+note, "check that the machine reaches its time servers on UDP port 123")
+		return Unprovable(expected, "no time server answers"+note, "check that the machine reaches its time servers on UDP port 123")
 	}
 	p.known.set(server, best)
 	// A sample's error is half its round-trip time (RFC 5905 section 8).
 	switch off := best.Offset.Abs(); {
 	case off <= most:
-		return proven(expected, "within "+most.String()+" of "+server+note)
+		return Proven(expected, "within "+most.String()+" of "+server+note)
 	case off <= most+best.RTT/2:
-		return unprovable(expected, server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
+		return Unprovable(expected, server+" answers too slowly for a measurement"+note, "use a time server that is nearer")
 	}
 	side := "behind"
 	if best.Offset < 0 {
@@ -54,7 +53,7 @@ func (p *Prover) clock(ctx context.Context, s *desired.State) verdict {
 	if note != "" {
 		remedy = "set the clock of the machine's host, or see whether the time server is right"
 	}
-	return failed(expected, fmt.Sprintf("about %s %s %s", bucket(best.Offset.Abs()), side, server)+note, remedy)
+	return Failed(expected, fmt.Sprintf("about %s %s %s", bucket(best.Offset.Abs()), side, server)+note, remedy)
 }
 
 // maxDrift is the assumed worst drift rate: the most that the kernel can correct (adjtimex(2)).
@@ -86,14 +85,14 @@ func (l *lastTime) now(now time.Time) (server string, most time.Duration) {
 
 // firstTime asks all servers at once and returns the first one in order that answered, with its best sample.
 func (p *Prover) firstTime(ctx context.Context, servers []string) (string, ntp.Answer) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
 	best := make([]*ntp.Answer, len(servers))
 	var wg sync.WaitGroup
 	for i, server := range servers {
 		wg.Go(func() {
 			for range timeTries {
-				a, err := p.time(ctx, server)
+				a, err := p.Time(ctx, server)
 				if err != nil {
 					return
 				}

@@ -1,4 +1,4 @@
-package prove
+package prove_test
 
 import (
 	"context"
@@ -11,14 +11,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/e2e/support/provetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // asking is a state that asks for every assumption there is, and a world in which all of them hold.
-func asking(t *testing.T) (*world, *desired.State) {
-	w, s := newWorld(t), state()
+func asking(t *testing.T) (*provetest.World, *desired.State) {
+	w, s := provetest.New(t, agent.Proofs()...), provetest.State()
 	sum := sha256.Sum256([]byte("program"))
 	p := s.Pool
 	p.Repositories = []*agentv1.Repository{{Name: "own", Uris: []string{"http://repo.example/deb"}, Suites: []string{"stable"}}}
@@ -43,9 +46,9 @@ func asking(t *testing.T) (*world, *desired.State) {
 	p.Profiles = []string{"hadoop"}
 	s.Machine.Vpn = &agentv1.VpnMember{Name: "mesh", Address: "10.7.0.1", Mtu: 1420, Port: 51820}
 	s.VPN = []*agentv1.VpnNode{{Name: "zk-1", MachineId: "m-1", Address: "10.7.0.1"}, {Name: "zk-2", MachineId: "m-2", Address: "10.7.0.2"}}
-	w.links[1].mtu = 1400
-	w.links[1].addresses = append(w.links[1].addresses, netip.MustParsePrefix("192.0.2.7/24"))
-	w.links = append(w.links, link{name: "pvn0", up: true, mtu: 1420, addresses: []netip.Prefix{netip.MustParsePrefix("10.7.0.1/24")}})
+	w.Interfaces[1].MTU = 1400
+	w.Interfaces[1].Addresses = append(w.Interfaces[1].Addresses, netip.MustParsePrefix("192.0.2.7/24"))
+	w.Interfaces = append(w.Interfaces, prove.Link{Name: "pvn0", Up: true, MTU: 1420, Addresses: []netip.Prefix{netip.MustParsePrefix("10.7.0.1/24")}})
 	for name, content := range map[string]string{
 		"var/lib/dpkg/status":                                       "Package: tree\nStatus: hold ok installed\nVersion: 2.1-1\n\nPackage: telnet\nStatus: deinstall ok config-files\nVersion: 1\n\nPackage: postfix\nStatus: install ok installed\nVersion: 3\nProvides: mail-agent (= 1), x\n",
 		"var/lib/provisionr-agent/apt-answer":                       "",
@@ -74,15 +77,15 @@ func asking(t *testing.T) (*world, *desired.State) {
 		"sys/module/apparmor/parameters/enabled":                    "Y\n",
 		"etc/hosts":                                                 "127.0.0.1 localhost\n10.0.0.1 zk-1.example.internal zk-1\n",
 	} {
-		w.write(t, name, content)
+		w.Write(t, name, content)
 	}
 	for at, target := range map[string]string{"etc/l": "a", "etc/localtime": "/usr/share/zoneinfo/Europe/Berlin", "dev/disk/by-uuid/1234-abcd": "../../vdb"} {
-		if err := os.Symlink(target, filepath.Join(w.root, at)); err != nil {
+		if err := os.Symlink(target, filepath.Join(w.Root, at)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.hosts["zk-1"] = []netip.Addr{netip.MustParseAddr("10.0.0.1")}
-	w.ports["10.0.0.2:22"] = port{err: os.ErrDeadlineExceeded}
+	w.Hosts["zk-1"] = []netip.Addr{netip.MustParseAddr("10.0.0.1")}
+	w.Ports["10.0.0.2:22"] = provetest.Port{Err: os.ErrDeadlineExceeded}
 	return w, s
 }
 
@@ -106,164 +109,172 @@ func TestAllAskedIsProven(t *testing.T) {
 }
 
 func TestAskedFaults(t *testing.T) {
-	empty := func(name string) func(*testing.T, *world, *desired.State) {
-		return func(t *testing.T, w *world, _ *desired.State) { w.write(t, name, "") }
+	empty := func(name string) func(*testing.T, *provetest.World, *desired.State) {
+		return func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, name, "") }
 	}
 	ping := netip.MustParseAddr
 	for _, c := range []struct {
 		name       string
-		spoil      func(t *testing.T, w *world, s *desired.State)
+		spoil      func(t *testing.T, w *provetest.World, s *desired.State)
 		assumption string
 		state      agentv1.ProofState
 		found      string
 	}{
 		{"packages gone", empty("var/lib/dpkg/status"), "packages", no, "tree is not installed; mail-agent is not installed"},
-		{"other version", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Packages[0].Version = "3" }, "packages", no, "tree is 2.1-1, not 3"},
-		{"not held", func(t *testing.T, w *world, s *desired.State) {
-			w.write(t, "var/lib/dpkg/status", "Package: tree\nStatus: install ok installed\nVersion: 2.1-1\n")
+		{"other version", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Packages[0].Version = "3" }, "packages", no, "tree is 2.1-1, not 3"},
+		{"not held", func(t *testing.T, w *provetest.World, s *desired.State) {
+			w.Write(t, "var/lib/dpkg/status", "Package: tree\nStatus: install ok installed\nVersion: 2.1-1\n")
 			s.Pool.Packages = s.Pool.Packages[:1]
 		}, "packages", no, "tree is not held back"},
-		{"unwanted", func(t *testing.T, w *world, s *desired.State) {
-			w.write(t, "var/lib/dpkg/status", "Package: telnet\nStatus: install ok installed\nVersion: 1\n")
+		{"unwanted", func(t *testing.T, w *provetest.World, s *desired.State) {
+			w.Write(t, "var/lib/dpkg/status", "Package: telnet\nStatus: install ok installed\nVersion: 1\n")
 			s.Pool.Packages = s.Pool.Packages[1:2]
 		}, "packages", no, "telnet 1 is installed"},
-		{"a version that its repository has dropped", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.2\n")
+		{"a version that its repository has dropped", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.2\n")
 		}, "packages", yes, ""},
-		{"unreadable accounts", func(t *testing.T, w *world, _ *desired.State) {
-			if err := os.Remove(filepath.Join(w.root, "etc/group")); err != nil {
+		{"unreadable accounts", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			if err := os.Remove(filepath.Join(w.Root, "etc/group")); err != nil {
 				t.Fatal(err)
 			}
 		}, "users", maybe, "cannot look"},
-		{"sshd's settings fail", func(_ *testing.T, w *world, _ *desired.State) {
-			w.run.Outcomes = append(w.run.Outcomes, converge.Outcome{Resource: "sshd/config", Err: errors.New("undone")})
+		{"sshd's settings fail", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Run.Outcomes = append(w.Run.Outcomes, converge.Outcome{Resource: "sshd/config", Err: errors.New("undone")})
 		}, "ssh", no, "undone"},
-		{"the time daemon waits for a turn", func(_ *testing.T, w *world, _ *desired.State) {
-			w.run.Outcomes = append(w.run.Outcomes, converge.Outcome{Resource: "ntp/clock", Err: converge.ErrTurn})
+		{"the time daemon waits for a turn", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Run.Outcomes = append(w.Run.Outcomes, converge.Outcome{Resource: "ntp/clock", Err: converge.ErrTurn})
 		}, "clock", yes, ""},
 		{"files set aside", empty("opt/app.added-ABCDEFGH/db"), "downloads", yes, "set aside in: /opt/app.added-ABCDEFGH"},
-		{"sshd on the image's own port", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "etc/ssh/sshd_config", "#Port 22\nPort 2222\n")
-			w.ports["10.0.0.1:2222"], w.ports["10.0.0.1:22"] = w.ports["10.0.0.1:22"], port{}
+		{"sshd on the image's own port", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "etc/ssh/sshd_config", "#Port 22\nPort 2222\n")
+			w.Ports["10.0.0.1:2222"], w.Ports["10.0.0.1:22"] = w.Ports["10.0.0.1:22"], provetest.Port{}
 		}, "ssh", yes, ""},
-		{"sshd not on the manifest's port", func(_ *testing.T, w *world, s *desired.State) {
-			s.Pool.Ssh, w.ports["10.0.0.1:2222"] = &agentv1.Ssh{Settings: map[string]string{"port": "2222"}}, port{}
+		{"sshd not on the manifest's port", func(_ *testing.T, w *provetest.World, s *desired.State) {
+			s.Pool.Ssh, w.Ports["10.0.0.1:2222"] = &agentv1.Ssh{Settings: map[string]string{"port": "2222"}}, provetest.Port{}
 		}, "ssh", no, "not sshd"},
 		{"key gone", empty("home/ada/.ssh/authorized_keys"), "users", no, "account ada lacks a listed key"},
-		{"a source that apt cannot read", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "var/lib/provisionr-agent/apt-answer", "cannot fetch the package lists: http://deb.example/debian is not signed")
+		{"a source that apt cannot read", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "var/lib/provisionr-agent/apt-answer", "cannot fetch the package lists: http://deb.example/debian is not signed")
 		}, "repositories", no, "http://deb.example/debian is not signed"},
-		{"a suite that apt did not read", func(_ *testing.T, _ *world, s *desired.State) {
+		{"a suite that apt did not read", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Pool.Repositories[0].Suites = []string{"stable", "extra"}
 		}, "repositories", no, "own: apt has read nothing of suite extra"},
-		{"apt not asked", func(t *testing.T, w *world, _ *desired.State) {
-			if err := os.Remove(filepath.Join(w.root, "var/lib/provisionr-agent/apt-answer")); err != nil {
+		{"apt not asked", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			if err := os.Remove(filepath.Join(w.Root, "var/lib/provisionr-agent/apt-answer")); err != nil {
 				t.Fatal(err)
 			}
 		}, "repositories", maybe, "not been asked"},
 		{"download changed", empty("usr/local/bin/p"), "downloads", no, "/usr/local/bin/p has another hash"},
 		{"file changed", empty("etc/a"), "files", no, "/etc/a has other content"},
-		{"file below a link of the alternatives", func(t *testing.T, w *world, s *desired.State) {
-			w.write(t, "etc/tool/conf_example/tool.cfg", "a\n")
-			w.write(t, "etc/alternatives/.keep", "")
+		{"file below a link of the alternatives", func(t *testing.T, w *provetest.World, s *desired.State) {
+			w.Write(t, "etc/tool/conf_example/tool.cfg", "a\n")
+			w.Write(t, "etc/alternatives/.keep", "")
 			for at, target := range map[string]string{"etc/tool/conf": "/etc/alternatives/tool-conf", "etc/alternatives/tool-conf": "/etc/tool/conf_example"} {
-				if err := os.Symlink(target, filepath.Join(w.root, at)); err != nil {
+				if err := os.Symlink(target, filepath.Join(w.Root, at)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			s.Pool.Files = append(s.Pool.Files, &agentv1.File{Path: "/etc/tool/conf/tool.cfg", Source: &agentv1.File_Content{Content: []byte("a\n")}})
 		}, "files", yes, ""},
 		{"file back", empty("etc/none"), "files", no, "/etc/none is there"},
-		{"another key in an account that the manifest created", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "var/lib/provisionr-agent/accounts.json", `{"ada": {"uid": 1100, "made": true}}`)
-			w.write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
+		{"another key in an account that the manifest created", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "var/lib/provisionr-agent/accounts.json", `{"ada": {"uid": 1100, "made": true}}`)
+			w.Write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
 		}, "users", no, "account ada has other keys"},
-		{"another key despite exclusiveKeys", func(t *testing.T, w *world, s *desired.State) {
+		{"another key despite exclusiveKeys", func(t *testing.T, w *provetest.World, s *desired.State) {
 			s.Pool.Users[0].ExclusiveKeys = new(true)
-			w.write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
+			w.Write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
 		}, "users", no, "account ada has other keys"},
-		{"not in its group", func(t *testing.T, w *world, _ *desired.State) { w.write(t, "etc/group", "crew:x:2000:\n") }, "users", no, "account ada is not in group crew"},
-		{"other gid", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Groups[0].Gid = 7 }, "users", no, "group crew has gid 2000, not 7"},
-		{"absent user", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Users[1].Name = "root" }, "users", no, "account root is there"},
-		{"sysctl", func(t *testing.T, w *world, _ *desired.State) { w.write(t, "proc/sys/vm/swappiness", "60\n") }, "sysctl", no, `vm.swappiness is "60", not "1"`},
-		{"a pattern with an exception", func(t *testing.T, w *world, s *desired.State) {
-			w.write(t, "proc/sys/net/ipv4/conf/eth0/rp_filter", "1\n")
-			w.write(t, "proc/sys/net/ipv4/conf/eth1/rp_filter", "0\n")
+		{"not in its group", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "etc/group", "crew:x:2000:\n") }, "users", no, "account ada is not in group crew"},
+		{"other gid", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Groups[0].Gid = 7 }, "users", no, "group crew has gid 2000, not 7"},
+		{"absent user", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Users[1].Name = "root" }, "users", no, "account root is there"},
+		{"sysctl", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "proc/sys/vm/swappiness", "60\n") }, "sysctl", no, `vm.swappiness is "60", not "1"`},
+		{"a pattern with an exception", func(t *testing.T, w *provetest.World, s *desired.State) {
+			w.Write(t, "proc/sys/net/ipv4/conf/eth0/rp_filter", "1\n")
+			w.Write(t, "proc/sys/net/ipv4/conf/eth1/rp_filter", "0\n")
 			s.Pool.Sysctl["net.ipv4.conf.*.rp_filter"], s.Pool.Sysctl["net.ipv4.conf.eth1.rp_filter"] = "0x1", "0"
 		}, "sysctl", yes, ""},
-		{"unknown sysctl", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" }, "sysctl", no, "vm.none is not a parameter"},
-		{"sysctl of the host", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.SharedKernel = true }, "sysctl", maybe, "shares"},
-		{"sysctl of the network, shared", func(_ *testing.T, _ *world, s *desired.State) {
+		{"unknown sysctl", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" }, "sysctl", no, "vm.none is not a parameter"},
+		{"sysctl of the host", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.SharedKernel = true }, "sysctl", maybe, "shares"},
+		{"sysctl of the network, shared", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Machine.SharedKernel = true
 			delete(s.Pool.Sysctl, "vm.swappiness")
 		}, "sysctl", yes, ""},
 		{"module", empty("proc/modules"), "modules", no, "br-netfilter is not loaded"},
-		{"unwanted module", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Modules[2].Name = "veth" }, "modules", no, "veth is loaded"},
-		{"zone", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", no, "Europe/Berlin"},
+		{"unwanted module", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Modules[2].Name = "veth" }, "modules", no, "veth is loaded"},
+		{"zone", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", no, "Europe/Berlin"},
 		{"locale", empty("etc/default/locale"), "locale", no, "none"},
-		{"locale not made", func(t *testing.T, w *world, _ *desired.State) {
-			if err := os.RemoveAll(filepath.Join(w.root, "usr/lib/locale")); err != nil {
+		{"locale not made", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			if err := os.RemoveAll(filepath.Join(w.Root, "usr/lib/locale")); err != nil {
 				t.Fatal(err)
 			}
 		}, "locale", no, "not generated"},
-		{"swap off", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "proc/swaps", "Filename Type Size Used Priority\n")
+		{"swap off", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "proc/swaps", "Filename Type Size Used Priority\n")
 		}, "swap", no, "no swap"},
-		{"no swap wanted", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Swap.SizeMib = 0 }, "swap", no, "512 MiB in /swapfile"},
+		{"no swap wanted", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Swap.SizeMib = 0 }, "swap", no, "512 MiB in /swapfile"},
 		{"not mounted", empty("proc/self/mountinfo"), "filesystems", no, "/data is not mounted"},
-		{"read-only after an error", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "proc/self/mountinfo", "30 22 8:16 / /data rw,relatime - ext4 /dev/vdb ro,errors=remount-ro\n")
+		{"read-only after an error", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "proc/self/mountinfo", "30 22 8:16 / /data rw,relatime - ext4 /dev/vdb ro,errors=remount-ro\n")
 		}, "filesystems", no, "/data is read-only"},
-		{"read-only as wanted", func(t *testing.T, w *world, s *desired.State) {
-			w.write(t, "proc/self/mountinfo", "30 22 8:16 / /data ro,relatime - ext4 /dev/vdb ro\n")
+		{"read-only as wanted", func(t *testing.T, w *provetest.World, s *desired.State) {
+			w.Write(t, "proc/self/mountinfo", "30 22 8:16 / /data ro,relatime - ext4 /dev/vdb ro\n")
 			s.Pool.Filesystems[0].Options = []string{"ro"}
 		}, "filesystems", yes, ""},
-		{"another type", func(_ *testing.T, _ *world, s *desired.State) { s.Pool.Filesystems[0].Type = "xfs" }, "filesystems", no, "/data is ext4, not xfs"},
-		{"by a mount unit", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "etc/fstab", "")
-			w.write(t, "etc/systemd/system/data.mount", "[Mount]\nWhat=/dev/disk/by-uuid/1234-abcd\nWhere=/data\n")
+		{"another type", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Filesystems[0].Type = "xfs" }, "filesystems", no, "/data is ext4, not xfs"},
+		{"by a mount unit", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "etc/fstab", "")
+			w.Write(t, "etc/systemd/system/data.mount", "[Mount]\nWhat=/dev/disk/by-uuid/1234-abcd\nWhere=/data\n")
 		}, "filesystems", yes, ""},
-		{"not by UUID", func(t *testing.T, w *world, _ *desired.State) { w.write(t, "etc/fstab", "/dev/vdb /data ext4\n") }, "filesystems", no, "not mounted by its UUID"},
-		{"MTU", func(_ *testing.T, w *world, _ *desired.State) { w.links[1].mtu = 1500 }, "network", no, "host0 has MTU 1500, not 1400"},
-		{"address", func(_ *testing.T, w *world, _ *desired.State) { w.links[1].addresses = w.links[1].addresses[:1] }, "network", no, "no address 192.0.2.7/24"},
+		{"not by UUID", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "etc/fstab", "/dev/vdb /data ext4\n")
+		}, "filesystems", no, "not mounted by its UUID"},
+		{"MTU", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces[1].MTU = 1500 }, "network", no, "host0 has MTU 1500, not 1400"},
+		{"address", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Interfaces[1].Addresses = w.Interfaces[1].Addresses[:1]
+		}, "network", no, "no address 192.0.2.7/24"},
 		{"routes", empty("proc/self/net/route"), "network", no, "no route to 10.9.0.0/16 via 10.0.0.254"},
-		{"no VPN", func(_ *testing.T, w *world, _ *desired.State) { w.links = w.links[:2] }, "vpn", no, "no interface pvn0"},
-		{"VPN without address", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Vpn.Address = "" }, "vpn", maybe, "none is known"},
-		{"VPN silent", func(_ *testing.T, w *world, _ *desired.State) { w.lost[ping("10.7.0.2")] = errors.New("no answer") }, "vpn.peer", no, "no answer"},
-		{"VPN silent behind a relay", func(_ *testing.T, w *world, s *desired.State) {
-			s.VPN, w.lost[ping("10.7.0.9")] = s.VPN[:1], errors.New("no answer")
+		{"no VPN", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:2] }, "vpn", no, "no interface pvn0"},
+		{"VPN without address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Vpn.Address = "" }, "vpn", maybe, "none is known"},
+		{"VPN silent", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Lost[ping("10.7.0.2")] = errors.New("no answer")
+		}, "vpn.peer", no, "no answer"},
+		{"VPN silent behind a relay", func(_ *testing.T, w *provetest.World, s *desired.State) {
+			s.VPN, w.Lost[ping("10.7.0.9")] = s.VPN[:1], errors.New("no answer")
 			for _, m := range s.Members["zk"] {
 				m.VpnAddress = "10.7.0.9"
 			}
 		}, "vpn.peer", no, "no answer"},
-		{"no ping", func(_ *testing.T, w *world, _ *desired.State) { w.lost[ping("10.7.0.2")] = os.ErrPermission }, "vpn.peer", maybe, "may not send"},
+		{"no ping", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Lost[ping("10.7.0.2")] = os.ErrPermission }, "vpn.peer", maybe, "may not send"},
 		{"AppArmor", empty("sys/module/apparmor/parameters/enabled"), "ospolicy", no, "AppArmor is disabled, not enabled"},
-		{"egress open", func(_ *testing.T, w *world, _ *desired.State) { w.ports["10.0.0.2:22"] = port{} }, "firewall.egress", no, "it was reached"},
-		{"egress, peer away", func(_ *testing.T, w *world, _ *desired.State) { w.lost[ping("10.0.0.2")] = errors.New("no answer") }, "firewall.egress", maybe, "ping"},
-		{"egress allowed", func(_ *testing.T, w *world, s *desired.State) {
+		{"egress open", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Ports["10.0.0.2:22"] = provetest.Port{} }, "firewall.egress", no, "it was reached"},
+		{"egress, peer away", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Lost[ping("10.0.0.2")] = errors.New("no answer")
+		}, "firewall.egress", maybe, "ping"},
+		{"egress allowed", func(_ *testing.T, w *provetest.World, s *desired.State) {
 			s.Pool.Firewall.Egress[0].Ports[0] = &agentv1.PortRange{First: 22, Last: 22}
-			w.ports["10.0.0.2:22"] = port{}
+			w.Ports["10.0.0.2:22"] = provetest.Port{}
 		}, "firewall.egress", yes, "as a rule allows"},
-		{"short name", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Fqdn = "zk-1" }, "hadoop.fqdn", no, "has no domain"},
-		{"name twice", func(_ *testing.T, _ *world, s *desired.State) {
+		{"short name", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Fqdn = "zk-1" }, "hadoop.fqdn", no, "has no domain"},
+		{"name twice", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Members["web"] = []*agentv1.Member{{Name: "web-1", Index: 1, Fqdn: "ZK-1.example.internal"}}
 		}, "hadoop.fqdn", no, "web-1 has it too"},
-		{"short name for programs", func(_ *testing.T, w *world, _ *desired.State) {
-			w.dns["programs 10.0.0.1"] = answer{data: []string{"zk-1", "zk-1.example.internal"}}
+		{"short name for programs", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.DNS["programs 10.0.0.1"] = provetest.Answer{Data: []string{"zk-1", "zk-1.example.internal"}}
 		}, "hadoop.fqdn", no, "programs call it zk-1"},
-		{"public address", func(_ *testing.T, _ *world, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "not a private address"},
-		{"address not up", func(_ *testing.T, w *world, _ *desired.State) { w.links = w.links[:1] }, "hadoop.address", no, "no interface has it"},
-		{"two names", func(_ *testing.T, w *world, _ *desired.State) {
-			w.dns["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = answer{data: []string{"a", "zk-1.example.internal"}}
+		{"public address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "not a private address"},
+		{"address not up", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:1] }, "hadoop.address", no, "no interface has it"},
+		{"two names", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.DNS["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = provetest.Answer{Data: []string{"a", "zk-1.example.internal"}}
 		}, "hadoop.ptr", no, "10.0.0.251:53: a, zk-1.example.internal"},
-		{"one server away", func(_ *testing.T, w *world, _ *desired.State) {
-			w.dns["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = answer{err: errSilent}
+		{"one server away", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.DNS["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = provetest.Answer{Err: prove.ErrSilent}
 		}, "hadoop.ptr", yes, ""},
-		{"loopback line", func(t *testing.T, w *world, _ *desired.State) {
-			w.write(t, "etc/hosts", "127.0.1.1 zk-1.example.internal zk-1\n")
+		{"loopback line", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "etc/hosts", "127.0.1.1 zk-1.example.internal zk-1\n")
 		}, "hadoop.loopback", no, "/etc/hosts has 127.0.1.1 zk-1.example.internal zk-1"},
-		{"loopback of the short name", func(_ *testing.T, w *world, _ *desired.State) {
-			w.hosts["zk-1"] = []netip.Addr{netip.MustParseAddr("::1")}
+		{"loopback of the short name", func(_ *testing.T, w *provetest.World, _ *desired.State) {
+			w.Hosts["zk-1"] = []netip.Addr{netip.MustParseAddr("::1")}
 		}, "hadoop.loopback", no, "zk-1 is ::1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -281,7 +292,7 @@ func TestAskedFaults(t *testing.T) {
 // A machine whose resources have not been checked yet still sees for itself.
 func TestSeenWithoutResources(t *testing.T) {
 	w, s := asking(t)
-	w.results = func(context.Context) (*converge.Run, error) { return nil, errors.New("not yet") }
+	w.Results = func(context.Context) (*converge.Run, error) { return nil, errors.New("not yet") }
 	for _, p := range w.Own(t.Context(), s) {
 		if p.Assumption == "sysctl" && p.State != yes {
 			t.Errorf("%v", p)
@@ -291,11 +302,35 @@ func TestSeenWithoutResources(t *testing.T) {
 
 func TestAuditTellsWhoRepairs(t *testing.T) {
 	w, s := asking(t)
-	w.write(t, "etc/a", "spoiled")
+	w.Write(t, "etc/a", "spoiled")
 	s.Pool.Audit = true
 	for _, p := range w.Own(t.Context(), s) {
 		if p.Assumption == "files" && !strings.Contains(p.Remedy, "audit mode") {
 			t.Errorf("%v", p)
 		}
 	}
+}
+
+// The databases that a stranger may write to, as far as the proofs read them.
+func FuzzTables(f *testing.F) {
+	f.Add([]byte("Package: a\nStatus: install ok installed\nVersion: 1\nProvides: b (= 1), c\n\nPackage: d\n"))
+	f.Add([]byte("30 22 8:16 / /data rw - ext4 /dev/vdb rw\nhost0 0000090A FE00000A 0003 0 0 50 0000FFFF 0 0 0\nUUID=1 /data ext4\n"))
+	w := provetest.New(f, agent.Proofs()...)
+	f.Fuzz(func(t *testing.T, content []byte) {
+		s := provetest.State()
+		s.Pool = &agentv1.PoolComponent{
+			Filesystems: []*agentv1.Filesystem{{Path: "/data"}}, Swap: &agentv1.Swap{SizeMib: 1}, Modules: []*agentv1.KernelModule{{Name: "a"}},
+			Packages: []*agentv1.Package{{Name: "a"}}, Networking: &agentv1.Networking{Routes: []*agentv1.Route{{To: "10.9.0.0/16", Via: "10.0.0.254"}}},
+		}
+		for _, name := range []string{
+			"proc/self/mountinfo", "proc/swaps", "proc/modules", "etc/fstab", "proc/self/net/route", "proc/self/net/ipv6_route", "var/lib/dpkg/status",
+		} {
+			w.Write(t, name, string(content))
+		}
+		for _, p := range w.Own(t.Context(), s) {
+			if strings.HasPrefix(p.Found, "defect of the agent") {
+				t.Errorf("%v", p)
+			}
+		}
+	})
 }

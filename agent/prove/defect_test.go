@@ -1,7 +1,6 @@
 package prove
 
 import (
-	"context"
 	"strings"
 	"testing"
 
@@ -14,28 +13,21 @@ import (
 func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.SampledFrom([]string{"", "x"})
-		v := verdict{
+		v := Verdict{
 			agentv1.ProofState(rapid.IntRange(1, 3).Draw(t, "state")), text.Draw(t, "expected"), text.Draw(t, "found"), text.Draw(t, "remedy"), nil,
 		}
 		defect := rapid.Bool().Draw(t, "defect")
-		set := runProofs(context.Background(), "m", []proof{
-			{"one", func(context.Context) verdict {
-				if defect {
-					panic("cannot be")
-				}
-				return v
-			}},
-			{"two", func(context.Context) verdict { return proven("a", "b") }},
+		p := answer(agentv1.Proof_OS, "m", func() Verdict {
+			if defect {
+				panic("cannot be")
+			}
+			return v
 		})
-		p := set[0]
 		if p.State != agentv1.ProofState_PROOF_STATE_PROVEN && (p.Expected == "" || p.Found == "" || p.Remedy == "") {
 			t.Errorf("not complete: %v", p)
 		}
 		if defect && (p.State != agentv1.ProofState_PROOF_STATE_UNPROVABLE || !strings.Contains(p.Found, "cannot be")) {
 			t.Errorf("a defect: %v", p)
-		}
-		if set[1].State != agentv1.ProofState_PROOF_STATE_PROVEN {
-			t.Errorf("the other one: %v", set[1])
 		}
 	})
 }

@@ -4,14 +4,11 @@
 // that the answer is not available now or on this machine: no time server responds, a peer is not up yet, or the kernel
 // belongs to the host.
 //
-// Every machine proves os, packages, files, users, hostname, dns.forward, dns.reverse, resolver, clock, firewall, services
-// and ssh. If the pool uses them, it also proves repositories, downloads, sysctl, modules, timezone, locale, swap,
-// filesystems, network, vpn, ospolicy and firewall.egress. The hadoop profile adds hadoop.fqdn, hadoop.address, hadoop.ptr,
-// hadoop.getent, hadoop.loopback and hadoop.clock. The proofs about peers are peer.dns, peer.firewall and vpn.peer.
+// agentv1.Proof_Name lists all proofs. This package runs them, and has those that belong to no resource: the operating system, names,
+// and the probes of peers. Each resource's package has its own [Proof], and package hadoop those of its profile.
 //
 // A resource's own check can fail a proof, but wherever possible the proof also consults an independent source: dpkg's
-// database, /proc, the kernel's interfaces and routes, a file's hash. Only the proofs of a Hadoop installation
-// (verify.hadoopConfig) run a program: getent(1).
+// database, /proc, the kernel's interfaces and routes, a file's hash.
 //
 // Names are resolved forward and in reverse through every source that could disagree: the agent's stub, the servers in
 // resolv.conf, the cluster's servers, and the lookup order of ordinary programs (/etc/hosts first). A silent port counts as

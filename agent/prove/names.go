@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -30,7 +31,7 @@ type source struct {
 
 func (p *Prover) sources(s *desired.State) []source {
 	list := []source{
-		{name: "stub", servers: []string{p.stub}},
+		{name: "stub", servers: []string{p.Stub}},
 		{name: "resolv.conf", servers: p.resolvConf(), alsoShort: true},
 	}
 	if servers := s.Machine.GetDnsServers(); len(servers) > 0 {
@@ -41,7 +42,7 @@ func (p *Prover) sources(s *desired.State) []source {
 
 // resolvConf returns the first server that programs ask: glibc asks others only when it is silent (resolv.conf(5)).
 func (p *Prover) resolvConf() []string {
-	content, err := p.host.ReadFile("/etc/resolv.conf")
+	content, err := p.Host.ReadFile("/etc/resolv.conf")
 	if err != nil {
 		return nil
 	}
@@ -54,53 +55,53 @@ func (p *Prover) resolvConf() []string {
 }
 
 // forward proves that a name resolves to exactly one address in every source.
-func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address string) verdict {
+func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address string) Verdict {
 	own, err := netip.ParseAddr(address)
 	if err != nil || fqdn == "" {
-		return unprovable("an address", "none is known yet", "wait until the machine has an address")
+		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
 	expected := fqdn + " is " + own.String()
-	problems := p.askAll(ctx, s, fqdn, addressType(own), own.String())
+	problems := p.AskAddress(ctx, s, fqdn, own)
 	// The system resolver also reads /etc/hosts, which often maps the name to a loopback address.
-	got, err := p.lookup(ctx, fqdn)
+	got, err := p.Lookup(ctx, fqdn)
 	switch {
 	case err != nil:
-		problems = append(problems, "programs: "+lookupError(err))
+		problems = append(problems, "programs: "+LookupError(err))
 	case slices.ContainsFunc(got, func(a netip.Addr) bool { return a.Unmap() != own }):
-		problems = append(problems, "programs: "+joinAddrs(got))
+		problems = append(problems, "programs: "+JoinAddrs(got))
 	}
-	return mismatch(expected, problems, resolveIt)
+	return Mismatch(expected, problems, ResolveIt)
 }
 
 // reverse proves that an address has exactly one name.
-func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address string) verdict {
+func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address string) Verdict {
 	arpa, err := reverseName(address)
 	if err != nil || fqdn == "" {
-		return unprovable("an address", "none is known yet", "wait until the machine has an address")
+		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
 	problems := p.askAll(ctx, s, arpa, typePTR, strings.ToLower(fqdn))
 	if problem := p.programsReverse(ctx, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
-	return mismatch(address+" is "+fqdn, problems, resolveIt)
+	return Mismatch(address+" is "+fqdn, problems, ResolveIt)
 }
 
-// resolveIt is the remedy for wrong names.
-const resolveIt = "see dns records of the machine, and the resolver of the machine that found this"
+// ResolveIt is the remedy for wrong names.
+const ResolveIt = "see dns records of the machine, and the resolver of the machine that found this"
 
 // peerNames proves a peer's names, both ways, as this machine sees them.
-func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) verdict {
-	var forward, reverse verdict
+func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
+	var forward, reverse Verdict
 	var wg sync.WaitGroup
 	wg.Go(func() { forward = p.forward(ctx, s, peer.Fqdn, peer.Address) })
 	wg.Go(func() { reverse = p.reverse(ctx, s, peer.Fqdn, peer.Address) })
 	wg.Wait()
-	if forward.state != agentv1.ProofState_PROOF_STATE_PROVEN {
+	if forward.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return forward
 	}
-	reverse.expected = forward.expected + " and back"
-	if reverse.state == agentv1.ProofState_PROOF_STATE_PROVEN {
-		reverse.found = reverse.expected
+	reverse.Expected = forward.Expected + " and back"
+	if reverse.State == agentv1.ProofState_PROOF_STATE_PROVEN {
+		reverse.Found = reverse.Expected
 	}
 	return reverse
 }
@@ -109,7 +110,7 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 func (p *Prover) askAll(ctx context.Context, s *desired.State, name string, kind uint16, want string) []string {
 	list := p.sources(s)
 	problems := make([]string, len(list))
-	inParallel(len(list), func(i int) {
+	InParallel(len(list), func(i int) {
 		if problem := p.askOne(ctx, list[i], name, kind, want); problem != "" {
 			problems[i] = list[i].name + ": " + problem
 		}
@@ -124,8 +125,8 @@ func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint1
 	}
 	answers := make([]string, len(src.servers))
 	silent := make([]bool, len(src.servers))
-	inParallel(len(src.servers), func(i int) {
-		data, err := p.exchange(ctx, src.servers[i], name, kind)
+	InParallel(len(src.servers), func(i int) {
+		data, err := p.Exchange(ctx, src.servers[i], name, kind)
 		if src.alsoShort && kind == typePTR {
 			data = withoutShort(data, want)
 		}
@@ -158,8 +159,8 @@ func withoutShort(data []string, fqdn string) []string {
 	return slices.DeleteFunc(slices.Clone(data), func(s string) bool { return s == short })
 }
 
-// lookupError describes a resolver error without the ports and addresses, which vary.
-func lookupError(err error) string {
+// LookupError describes a resolver error without the ports and addresses, which vary.
+func LookupError(err error) string {
 	var d *net.DNSError
 	switch {
 	case errors.As(err, &d) && d.IsNotFound:
@@ -170,11 +171,106 @@ func lookupError(err error) string {
 	return "cannot resolve"
 }
 
-func joinAddrs(list []netip.Addr) string {
+// JoinAddrs lists addresses in a stable order, each once.
+func JoinAddrs(list []netip.Addr) string {
 	text := make([]string, len(list))
 	for i, a := range list {
 		text[i] = a.Unmap().String()
 	}
 	slices.Sort(text)
 	return strings.Join(slices.Compact(text), ", ")
+}
+
+func addressType(a netip.Addr) uint16 {
+	if a.Is6() {
+		return typeAAAA
+	}
+	return typeA
+}
+
+// Agreement proves that the system resolver, which reads /etc/hosts first, agrees with DNS on the names and addresses of this machine and
+// its peers.
+func (p *Prover) Agreement(ctx context.Context, s *desired.State) Verdict {
+	const expected = "programs and DNS say the same"
+	type named struct{ fqdn, address string }
+	names := []named{{s.Machine.GetFqdn(), s.Machine.GetAddress()}}
+	for _, m := range Sample(s) {
+		names = append(names, named{m.Fqdn, m.Address})
+	}
+	wrong := make([]string, len(names))
+	InParallel(len(names), func(i int) { wrong[i] = p.disagree(ctx, names[i].fqdn, names[i].address) })
+	return Mismatch(expected, slices.DeleteFunc(wrong, func(w string) bool { return w == "" }),
+		"see /etc/hosts, /etc/nsswitch.conf and /etc/resolv.conf of the machine")
+}
+
+// disagree compares the system resolver with the stub for a name and its address. It returns "" if they agree or if the machine
+// cannot decide by itself.
+func (p *Prover) disagree(ctx context.Context, fqdn, text string) string {
+	address, err := netip.ParseAddr(text)
+	arpa, err2 := reverseName(text)
+	if err != nil || err2 != nil || fqdn == "" {
+		return "" // it has no address yet
+	}
+	direct, err := p.Exchange(ctx, p.Stub, fqdn, addressType(address))
+	if err != nil {
+		return fqdn + ": DNS has no answer"
+	}
+	seen, err := p.Lookup(ctx, fqdn)
+	if err != nil {
+		return fqdn + ": programs: " + LookupError(err)
+	}
+	if got := JoinAddrs(seen); got != strings.Join(direct, ", ") {
+		return fmt.Sprintf("%s: programs get %s, DNS says %s", fqdn, got, cmp.Or(strings.Join(direct, ", "), "nothing"))
+	}
+	direct, err = p.Exchange(ctx, p.Stub, arpa, typePTR)
+	if err != nil {
+		return text + ": DNS has no answer"
+	}
+	if problem := p.programsReverse(ctx, text, fqdn); problem != "" || !slices.Equal(direct, []string{strings.ToLower(fqdn)}) {
+		return fmt.Sprintf("%s: programs get %s, DNS says %s", text, cmp.Or(problem, fqdn), cmp.Or(strings.Join(direct, ", "), "nothing"))
+	}
+	return ""
+}
+
+// programsReverse asks for the names of an address as programs do, and returns what is wrong. /etc/hosts may have the short
+// name after the full one, which is the canonical one by coming first (hosts(5)).
+func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) string {
+	names, err := p.Reversed(ctx, address)
+	if err != nil {
+		return LookupError(err)
+	}
+	names = slices.Clone(names)
+	for i, n := range names {
+		names[i] = strings.ToLower(strings.TrimSuffix(n, "."))
+	}
+	fqdn = strings.ToLower(fqdn)
+	short, _, _ := strings.Cut(fqdn, ".")
+	other := func(n string) bool { return n != fqdn && n != short }
+	if len(names) == 0 || names[0] != fqdn || slices.ContainsFunc(names, other) {
+		return cmp.Or(strings.Join(names, ", "), "nothing")
+	}
+	return ""
+}
+
+// AskAddress asks all sources for a name's addresses, and returns what is wrong unless each has only the given one.
+func (p *Prover) AskAddress(ctx context.Context, s *desired.State, fqdn string, address netip.Addr) []string {
+	return p.askAll(ctx, s, fqdn, addressType(address), address.String())
+}
+
+// AskName asks the stub and each of the cluster's servers by itself for the names of the machine's address, and returns what is wrong
+// unless each has only the machine's name.
+func (p *Prover) AskName(ctx context.Context, s *desired.State) (wrong []string, err error) {
+	arpa, err := reverseName(s.Machine.GetAddress())
+	if err != nil {
+		return nil, err
+	}
+	servers := append([]string{p.Stub}, s.Machine.GetDnsServers()...)
+	for _, server := range servers[:min(len(servers), maxServers+1)] {
+		// An unreachable server cannot return a second PTR. dns.reverse covers the case that none answers.
+		src := source{servers: []string{server}, mayBeSilent: server != p.Stub}
+		if problem := p.askOne(ctx, src, arpa, typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
+			wrong = append(wrong, server+": "+problem)
+		}
+	}
+	return wrong, nil
 }

@@ -1,4 +1,4 @@
-package prove
+package prove_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -18,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/sysctl"
 	"github.com/provisionr/provisionr/agent/resource/timezone"
 	"github.com/provisionr/provisionr/agent/resource/user"
+	"github.com/provisionr/provisionr/e2e/support/provetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -68,14 +70,14 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, s := newWorld(t), state()
-			s.Pool, w.run = c.pool, &converge.Run{}
+			w, s := provetest.New(t, agent.Proofs()...), provetest.State()
+			s.Pool, w.Run = c.pool, &converge.Run{}
 			for _, set := range []files{{"etc/passwd": admin, "etc/group": "", "home/admin/.profile": ""}, c.kept, c.before} {
 				for name, content := range set {
-					w.write(t, name, content)
+					w.Write(t, name, content)
 				}
 			}
-			resources := c.kind(s, w.host)
+			resources := c.kind(s, w.Host)
 			for _, r := range resources {
 				if d, err := r.Check(t.Context()); err == nil && d.Empty() {
 					continue
@@ -85,7 +87,7 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 				}
 			}
 			var err error
-			if w.run, err = converge.Check(t.Context(), resources); err != nil {
+			if w.Run, err = converge.Check(t.Context(), resources); err != nil {
 				t.Fatal(err)
 			}
 			for _, p := range w.Own(t.Context(), s) {
@@ -94,7 +96,7 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 				}
 			}
 			for name, want := range c.kept {
-				if got, _ := os.ReadFile(filepath.Join(w.root, name)); !strings.Contains(string(got), want) {
+				if got, _ := os.ReadFile(filepath.Join(w.Root, name)); !strings.Contains(string(got), want) {
 					t.Errorf("%s: got %q, want it to keep %q", name, got, want)
 				}
 			}

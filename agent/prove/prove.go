@@ -22,13 +22,10 @@ import (
 )
 
 const (
-	// Timeout bounds a set of proofs, excluding the wait for sshd's banner and the proofs of a Hadoop installation.
+	// Timeout bounds a set of proofs, except those that are patient.
 	Timeout = 2 * time.Second
-	// probeTimeout bounds one connection.
-	probeTimeout = time.Second
-	// bannerTimeout bounds the wait for sshd's first line. It starts a process for each connection, which takes more than
-	// a second on a machine that is emulated or busy.
-	bannerTimeout = 5 * time.Second
+	// ProbeTimeout bounds one connection.
+	ProbeTimeout = time.Second
 	// In a pool of up to allPeers machines, each probes all others. In a larger one, each probes ringPeers.
 	allPeers  = 20
 	ringPeers = 4
@@ -38,13 +35,14 @@ const (
 	CanaryPort = ports.Canary
 	// ConfirmPort is where the agent answers with the machine's ID. It is always open to the machine's network.
 	ConfirmPort = ports.Greeting
-	sshPort     = ports.SSH
 )
 
 // Config of a Prover.
 type Config struct {
 	// Host is the machine. Required.
 	Host *host.Host
+	// Proofs are those that the machine may make about itself, in the order of their reports.
+	Proofs []Proof
 	// Results returns the outcome of checking all resources, or of the last run. It must return when ctx ends. If it is nil, the proofs
 	// that need it are unprovable.
 	Results func(ctx context.Context) (*converge.Run, error)
@@ -54,18 +52,16 @@ type Config struct {
 
 // Prover runs proofs. It is safe for concurrent use.
 type Prover struct {
-	host    *host.Host
-	results func(ctx context.Context) (*converge.Run, error)
-	stub    string
+	Config
 
-	// Network access, which tests replace.
-	dial     func(ctx context.Context, network, address string) (net.Conn, error)
-	lookup   func(ctx context.Context, name string) ([]netip.Addr, error)
-	reversed func(ctx context.Context, address string) ([]string, error)
-	exchange func(ctx context.Context, server, name string, kind uint16) ([]string, error)
-	time     func(ctx context.Context, server string) (ntp.Answer, error)
-	links    func() ([]link, error)
-	ping     func(ctx context.Context, address netip.Addr) error
+	// Network access, which tests replace. Lookup and Reversed resolve as ordinary programs do, and Exchange asks one server.
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	Lookup   func(ctx context.Context, name string) ([]netip.Addr, error)
+	Reversed func(ctx context.Context, address string) ([]string, error)
+	Exchange func(ctx context.Context, server, name string, kind uint16) ([]string, error)
+	Time     func(ctx context.Context, server string) (ntp.Answer, error)
+	Links    func() ([]Link, error)
+	Ping     func(ctx context.Context, address netip.Addr) error
 	// known is the newest answer of a time server.
 	known lastTime
 	// failing has the IDs of the peers that had to answer in the last round and failed a proof.
@@ -77,84 +73,115 @@ func New(c Config) (*Prover, error) {
 	if c.Host == nil {
 		return nil, errors.New("cannot make prover: Host is required")
 	}
+	c.Stub = cmp.Or(c.Stub, "127.0.0.62:53")
 	// The pure Go resolver does what glibc does with files and dns in nsswitch.conf(5): /etc/hosts, then resolv.conf's servers.
 	system := &net.Resolver{PreferGo: true}
 	return &Prover{
-		host: c.Host, results: c.Results, stub: cmp.Or(c.Stub, "127.0.0.62:53"),
-		dial: (&net.Dialer{Timeout: probeTimeout}).DialContext,
-		lookup: func(ctx context.Context, name string) ([]netip.Addr, error) {
+		Config: c,
+		Dial:   (&net.Dialer{Timeout: ProbeTimeout}).DialContext,
+		Lookup: func(ctx context.Context, name string) ([]netip.Addr, error) {
 			return system.LookupNetIP(ctx, "ip", name)
 		},
-		reversed: system.LookupAddr,
-		exchange: exchange,
-		time:     ntp.Query,
-		links:    links,
-		ping:     ping,
+		Reversed: system.LookupAddr,
+		Exchange: exchange,
+		Time:     ntp.Query,
+		Links:    links,
+		Ping:     ping,
 	}, nil
 }
 
-// proof checks one assumption.
-type proof struct {
-	assumption string
-	ask        func(ctx context.Context) verdict
+// Proof checks one assumption of a machine about itself. It has either Observe or Judge.
+type Proof struct {
+	Name agentv1.Proof_Name
+	// Wanted reports whether a desired state asks for the proof. If it is nil, all do.
+	Wanted func(*desired.State) bool
+	// Covers lists the kinds of resources whose check can fail the proof.
+	Covers []string
+	// Waits says that those resources may wait for the machine's turn, which excuses a difference.
+	Waits bool
+	// Observe looks at the machine without the code that applied the setting. See [Both] for how Covers adds to its verdict.
+	Observe func(*Round) Verdict
+	// Judge gives the whole verdict, for a proof that weighs the resources' checks itself or uses the network.
+	Judge func(context.Context, *Round) Verdict
+	// Patient frees Judge from [Timeout], so that it must set its own limit.
+	Patient bool
 }
 
-// verdict is the result of a proof.
-type verdict struct {
-	state                   agentv1.ProofState
-	expected, found, remedy string
-	// failure is set if more is known about a failed proof than what was found.
-	failure *agentv1.Failure
-}
+// WantedIn reports whether a desired state asks for the proof.
+func (q Proof) WantedIn(s *desired.State) bool { return q.Wanted == nil || q.Wanted(s) }
 
-func proven(expected, found string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_PROVEN, expected, found, "", nil}
-}
-
-func failed(expected, found, remedy string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_FAILED, expected, found, remedy, nil}
-}
-
-// failedWith is a failed verdict that leads with the failure's cause.
-func failedWith(expected string, f *agentv1.Failure) verdict {
-	v := failed(expected, f.Cause+" ("+f.Subject+")", "see "+cmp.Or(f.Command, "the machine's events"))
-	v.failure = f
-	return v
-}
-
-func unprovable(expected, found, remedy string) verdict {
-	return verdict{agentv1.ProofState_PROOF_STATE_UNPROVABLE, expected, found, remedy, nil}
+// Common are the proofs of every machine that belong to no resource.
+var Common = []Proof{
+	{Name: agentv1.Proof_OS, Observe: operatingSystem},
+	{Name: agentv1.Proof_DNS_FORWARD, Judge: func(ctx context.Context, p *Round) Verdict {
+		return p.forward(ctx, p.State, p.State.Machine.GetFqdn(), p.State.Machine.GetAddress())
+	}},
+	{Name: agentv1.Proof_DNS_REVERSE, Judge: func(ctx context.Context, p *Round) Verdict {
+		return p.reverse(ctx, p.State, p.State.Machine.GetFqdn(), p.State.Machine.GetAddress())
+	}},
 }
 
 // Own proves the machine's own assumptions, always in the same order.
-func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
-	whole := ctx
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
+	ctx, cancel := context.WithTimeout(whole, Timeout)
 	defer cancel()
 	run, join := p.startCheck(ctx)
 	defer join()
-	return runProofs(ctx, s.Machine.GetMachineId(), enforced(s, slices.Concat(p.commonProofs(whole, s, run), p.optionalProofs(s, run), p.hadoop(s), p.hadoopInstallation(whole, s))))
+	round := &Round{Prover: p, State: s, Run: run}
+	wanted := slices.DeleteFunc(slices.Clone(p.Proofs), func(q Proof) bool { return !q.WantedIn(s) })
+	set := make([]*agentv1.Proof, len(wanted))
+	InParallel(len(wanted), func(i int) {
+		q := wanted[i]
+		set[i] = answer(q.Name, s.Machine.GetMachineId(), func() (v Verdict) {
+			switch {
+			case q.Patient:
+				v = q.Judge(whole, round)
+			case q.Judge != nil:
+				v = q.Judge(ctx, round)
+			case q.Covers != nil:
+				v = Both(round.Resources(q.Name.Assumption(), q.Covers...), q.Observe(round))
+			default:
+				v = q.Observe(round)
+			}
+			if s.Pool.GetAudit() {
+				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the pool is in audit mode: repair it by hand, or set mode: enforce")
+			}
+			return v
+		})
+	})
+	return set
 }
 
-// Peers returns this machine's proofs about others in its pool, in slot order: peer.dns, then peer.firewall and vpn.peer if the pool has a
-// firewall or a VPN.
+// PeerProof checks one assumption about another machine of the pool.
+type PeerProof struct {
+	Name  agentv1.Proof_Name
+	judge func(*Prover, context.Context, *desired.State, *agentv1.Member) Verdict
+}
+
+// AboutPeers returns the proofs that a machine makes about each peer in its [Sample].
+func AboutPeers(s *desired.State) []PeerProof {
+	list := []PeerProof{{agentv1.Proof_PEER_DNS, (*Prover).peerNames}}
+	if s.Pool.GetFirewall().GetEnabled() {
+		list = append(list, PeerProof{agentv1.Proof_PEER_FIREWALL, (*Prover).peerFirewall})
+	}
+	if s.Machine.GetVpn() != nil {
+		list = append(list, PeerProof{agentv1.Proof_VPN_PEER, (*Prover).vpnPeer})
+	}
+	return list
+}
+
+// Peers returns this machine's proofs about others in its pool, in slot order.
 func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	peers := Sample(s)
+	peers, list := Sample(s), AboutPeers(s)
 	sets := make([][]*agentv1.Proof, len(peers))
-	var wg sync.WaitGroup
-	for i, peer := range peers {
-		list := []proof{{"peer.dns", func(ctx context.Context) verdict { return p.peerNames(ctx, s, peer) }}}
-		if s.Pool.GetFirewall().GetEnabled() {
-			list = append(list, proof{"peer.firewall", func(ctx context.Context) verdict { return p.peerFirewall(ctx, s, peer) }})
-		}
-		if s.Machine.GetVpn() != nil {
-			list = append(list, proof{"vpn.peer", func(ctx context.Context) verdict { return p.vpnPeer(ctx, s, peer) }})
-		}
-		wg.Go(func() { sets[i] = runProofs(ctx, peer.MachineId, list) })
-	}
-	wg.Wait()
+	InParallel(len(peers), func(i int) {
+		sets[i] = make([]*agentv1.Proof, len(list))
+		InParallel(len(list), func(j int) {
+			sets[i][j] = answer(list[j].Name, peers[i].MachineId, func() Verdict { return list[j].judge(p, ctx, s, peers[i]) })
+		})
+	})
 	var failing []string
 	for i, peer := range peers {
 		if p.mustAnswer(peer) && slices.ContainsFunc(sets[i], hasFailed) {
@@ -174,36 +201,28 @@ func (p *Prover) mustAnswer(peer *agentv1.Member) bool {
 
 func hasFailed(p *agentv1.Proof) bool { return p.State == agentv1.ProofState_PROOF_STATE_FAILED }
 
-// runProofs runs proofs concurrently.
-func runProofs(ctx context.Context, machine string, list []proof) []*agentv1.Proof {
-	answers := make([]*agentv1.Proof, len(list))
-	inParallel(len(list), func(i int) {
-		v := list[i].answer(ctx)
-		answers[i] = &agentv1.Proof{
-			Assumption: list[i].assumption, Machine: machine, State: v.state,
-			Expected: bounded(v.expected), Found: bounded(v.found), Remedy: bounded(v.remedy), Failure: v.failure,
-		}
-	})
-	return answers
-}
-
-// answer runs the proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
+// answer runs a proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
 // a finding and a remedy.
-func (q proof) answer(ctx context.Context) (v verdict) {
+func answer(name agentv1.Proof_Name, machine string, judge func() Verdict) (result *agentv1.Proof) {
+	var v Verdict
 	defer func() {
 		if defect := recover(); defect != nil {
-			v = unprovable(q.assumption, fmt.Sprintf("defect of the agent: %v", defect), "report it; see journalctl -u provisionr-agent")
+			v = Unprovable("", fmt.Sprintf("defect of the agent: %v", defect), "report it; see journalctl -u provisionr-agent")
 		}
-		if v.state != agentv1.ProofState_PROOF_STATE_PROVEN {
-			v.found, v.remedy = cmp.Or(v.found, "nothing"), cmp.Or(v.remedy, "see the machine's events")
+		if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+			v.Found, v.Remedy = cmp.Or(v.Found, "nothing"), cmp.Or(v.Remedy, "see the machine's events")
 		}
-		v.expected = cmp.Or(v.expected, q.assumption)
+		result = &agentv1.Proof{
+			Assumption: name.Assumption(), Machine: machine, State: v.State,
+			Expected: bounded(cmp.Or(v.Expected, name.Assumption())), Found: bounded(v.Found), Remedy: bounded(v.Remedy), Failure: v.Failure,
+		}
 	}()
-	return q.ask(ctx)
+	v = judge()
+	return result
 }
 
-// inParallel calls f with 0 to n-1 at once and waits.
-func inParallel(n int, f func(i int)) {
+// InParallel calls f with 0 to n-1 at once and waits.
+func InParallel(n int, f func(i int)) {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() { f(i) })

@@ -70,7 +70,7 @@ func machine(tb testing.TB) (*desired.State, *host.Host, *hosttest.Commands) {
 func all(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	for _, kind := range []func(*desired.State, *host.Host) []converge.Resource{
-		hosts.New, resolver.New, repo.New, pkg.New, user.New, file.New, ntp.New, service.New,
+		hosts.New, resolver.New, repo.New, pkg.New, user.New, file.New, ntp.New, service.Kind(nil).New,
 	} {
 		list = append(list, kind(s, h)...)
 	}

@@ -1,4 +1,5 @@
-// Package resource has no code. Each of its subpackages implements one kind of resource that the agent manages.
+// Package resource defines [Kind]. Each of its subpackages is the home of one: it validates the settings, converges them and, in
+// proof.go, proves them.
 //
 // Every kind builds its resources with New(state, host). They declare these dependencies:
 //
@@ -21,5 +22,6 @@
 //   - Apply is idempotent and may be killed at any point.
 //   - A reload or restart that a change requires is recorded on disk before the change, so a crash cannot lose it.
 //   - A diff never shows content that is not world-readable.
+//   - A proof reads the machine with code of its own, so that a mistake in Check cannot prove itself.
 //   - Kinds do not import each other. Shared code lives under internal.
 package resource

@@ -47,39 +47,11 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 // fingerprint hashes the part of the desired state that a resource kind depends on.
 func fingerprint(kind string, s *desired.State) [sha256.Size]byte {
 	part := &agentv1.PoolComponent{}
-	switch kind {
-	case "download":
-		part.Downloads = s.Pool.GetDownloads()
-	case "group":
-		part.Groups = s.Pool.GetGroups()
-	case "sshd":
-		part.Ssh = s.Pool.GetSsh()
-	case "sysctl":
-		part.Sysctl = s.Pool.GetSysctl()
-	case "module":
-		part.Modules = s.Pool.GetModules()
-	case "timezone":
-		part.Timezone = s.Pool.GetTimezone()
-	case "locale":
-		part.Locale = s.Pool.GetLocale()
-	case "swap":
-		part.Swap = s.Pool.GetSwap()
-	case "filesystem":
-		part.Filesystems = s.Pool.GetFilesystems()
-	case "network":
-		part.Networking = s.Pool.GetNetworking()
-	case "ospolicy":
-		part.OsPolicy = s.Pool.GetOsPolicy()
-	case "repository":
-		part.Repositories = s.Pool.GetRepositories()
-	case "package":
-		part.Packages = s.Pool.GetPackages()
-	case "user":
-		part.Users = s.Pool.GetUsers()
-	case "firewall":
-		part.Firewall = s.Pool.GetFirewall()
-	case "service":
-		part.Services = s.Pool.GetServices()
+	from := s.Pool.ProtoReflect()
+	for _, k := range agent.Kinds() {
+		if field := from.Descriptor().Fields().ByName(k.Field); k.Name == kind && field != nil && from.Has(field) {
+			part.ProtoReflect().Set(field, from.Get(field))
+		}
 	}
 	// A message that was decoded can be encoded.
 	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(part)

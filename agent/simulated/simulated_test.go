@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
@@ -199,7 +200,7 @@ func TestProofsAreThoseOfRealMachines(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // nothing is to be found out, just asked
-	realOne, err := prove.New(prove.Config{Host: &host.Host{Root: t.TempDir()}})
+	realOne, err := prove.New(prove.Config{Host: &host.Host{Root: t.TempDir()}, Proofs: agent.Proofs()})
 	if err != nil {
 		t.Fatal(err)
 	}

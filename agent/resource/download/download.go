@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
@@ -27,6 +28,26 @@ import (
 
 // maxDownload bounds the size of a download, in bytes.
 const maxDownload = 16 << 30
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "download", Field: "downloads", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	isHTTP := func(url string) bool {
+		return desired.IsWord(url) && (strings.HasPrefix(url, "http://") || strings.HasPrefix(url, "https://"))
+	}
+	for _, d := range s.Pool.Downloads {
+		v.Each("download path", desired.IsPath, d.Path)
+		v.Once("path", d.Path)
+		v.Require(len(d.Urls) > 0 && desired.DigestOf(d).Valid(), "download %s has no address or no hash", d.Path)
+		v.Require(d.Mode <= 0o7777, "mode %o of download %s", d.Mode, d.Path)
+		v.Optional("owner or group of "+d.Path, desired.IsAccount, d.Owner, d.Group)
+		v.Each("address of "+d.Path, isHTTP, d.Urls...)
+	}
+}
 
 // New returns a resource for each listed download, and for each that must be removed.
 func New(s *desired.State, h *host.Host) []converge.Resource {

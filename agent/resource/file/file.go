@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
@@ -18,6 +19,21 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/writers"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "file", BeforeServices: true, New: New, Adopt: Adopt, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, f := range s.Pool.Files {
+		v.Each("file path", desired.IsPath, f.Path)
+		v.Once("path", f.Path)
+		v.Require(f.Source != nil, "file %s has no content", f.Path)
+		v.Require(f.Mode <= 0o7777, "mode %o of file %s", f.Mode, f.Path)
+		v.Optional("owner or group of "+f.Path, desired.IsAccount, f.Owner, f.Group)
+		v.Optional("target of "+f.Path, desired.IsLine, f.GetLink())
+		v.Optional("secret of "+f.Path, desired.Name("-"), f.GetSecret())
+	}
+}
 
 // New returns a resource for each file in the manifest and for each that was removed from it.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fstab"
 	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
@@ -27,6 +28,25 @@ const (
 	// maxTable bounds what is read of fstab.
 	maxTable = 1 << 20
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "filesystem", Field: "filesystems", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, f := range s.Pool.Filesystems {
+		v.Require(desired.IsPath(f.Path) && desired.IsWord(f.Path), "path %q of a file system", f.Path)
+		v.Once("file system", f.Path)
+		v.Require((f.Disk > 0) != (f.Device != ""), "file system %s is not on one disk or device", f.Path)
+		isDevice := strings.HasPrefix(f.Device, "/dev/") && desired.IsPath(f.Device) && desired.IsWord(f.Device)
+		v.Require(f.Device == "" || isDevice, "device %q of file system %s", f.Device, f.Path)
+		v.Each("type of a file system", desired.OneOf("ext4", "xfs", "vfat"), f.Type)
+		v.Optional("label of a file system", desired.Made("_-"), f.Label)
+		v.Each("mount option", desired.Made("_.=:-"), f.Options...)
+	}
+}
 
 // New returns one resource for each file system of the pool, and one that unmounts those that are no longer listed.
 func New(s *desired.State, h *host.Host) []converge.Resource {

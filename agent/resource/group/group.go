@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -17,6 +18,16 @@ import (
 
 // timeout bounds groupadd and groupdel, which wait for locks.
 const timeout = 30 * time.Second
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "group", Field: "groups", BeforeServices: true, New: New, Validate: validate}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, g := range s.Pool.Groups {
+		v.Each("group", desired.IsAccount, g.Name)
+		v.Once("group", g.Name)
+	}
+}
 
 // New returns a resource for each listed group, and one that removes unlisted groups.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -24,6 +25,9 @@ const (
 	// maxHosts bounds what is read of /etc/hosts.
 	maxHosts = 1 << 20
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "hosts", BeforeServices: true, New: New, Proofs: proofs}
 
 // New returns the resources for the host name and /etc/hosts.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -23,6 +24,16 @@ const (
 	// kernelDir has files that list all modes, with the current one in brackets (the kernel's admin-guide/mm/transhuge.rst).
 	kernelDir = "/sys/kernel/mm/transparent_hugepage/"
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "hugepages", Field: "transparent_huge_pages", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	v.Optional("mode of transparent huge pages", desired.OneOf("always", "madvise", "never"), s.Pool.TransparentHugePages)
+}
 
 // New returns the resource for the mode, if there is one to set or to remove.
 func New(s *desired.State, h *host.Host) []converge.Resource {

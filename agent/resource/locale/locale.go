@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -28,6 +29,17 @@ const (
 	// genTimeout bounds locale-gen: a locale takes some seconds, on a slow machine a minute.
 	genTimeout = 10 * time.Minute
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "locale", Field: "locale", BeforeServices: true,
+	New: New, Adopt: Adopt, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	name := s.Pool.Locale
+	v.Require(name == "" || desired.Made("_-.@")(name) && name[0] != '.', "locale %q", name)
+}
 
 // New returns a resource that sets the locale or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {

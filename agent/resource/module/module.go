@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
@@ -29,6 +30,16 @@ const (
 	// maxFile bounds what is read of /proc/modules and of the list of what is built in.
 	maxFile = 4 << 20
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "module", Field: "modules", BeforeServices: true, New: New, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, m := range s.Pool.Modules {
+		v.Each("kernel module", desired.Made("_-"), m.Name)
+		v.Optional("options of a kernel module", desired.IsLine, m.Options)
+	}
+}
 
 // New returns one resource for each module of the pool, and one that removes files of those that are no longer listed.
 func New(s *desired.State, h *host.Host) []converge.Resource {

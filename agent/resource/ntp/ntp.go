@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"path"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -23,8 +23,6 @@ const (
 	mark = "#provisionr# "
 	// maxMain bounds what is read of chrony.conf.
 	maxMain = 1 << 20
-	// capSysTime is the number of CAP_SYS_TIME (capability.h).
-	capSysTime = 25
 )
 
 // dropIn runs chronyd in a machine that may not set the clock. The condition and command replace those of the unit.
@@ -37,6 +35,18 @@ ExecStart=
 ExecStart=%s
 `
 
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Validate: validate, Proofs: []prove.Proof{{
+	Name: agentv1.Proof_CLOCK,
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return p.UnlessFailing("ntp", p.Clock(ctx, p.State))
+	},
+}}}
+
+func validate(s *desired.State, v *desired.Validator) {
+	v.Each("time server", desired.Made("-_.:"), slices.Concat(s.Machine.NtpServers, s.Machine.NtpPools)...)
+}
+
 // New returns the time resource. It chooses the daemon at each check, because packages are installed first.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools()}
@@ -45,25 +55,6 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		return !f.GetAbsent() && path.Dir(f.Path) == debianChrony.sources
 	})
 	return []converge.Resource{c}
-}
-
-// MaySetClock reports whether the machine may set its clock: whether CAP_SYS_TIME is in the bounding set of PID 1
-// (proc_pid_status(5)).
-func MaySetClock(h *host.Host) (bool, error) {
-	status, err := conffile.Read(h, "/proc/1/status", 64<<10)
-	if err != nil {
-		return false, fmt.Errorf("cannot read capabilities: %w", err)
-	}
-	for line := range strings.Lines(string(status)) {
-		if set, ok := strings.CutPrefix(line, "CapBnd:"); ok {
-			bits, err := strconv.ParseUint(strings.TrimSpace(set), 16, 64)
-			if err != nil {
-				return false, fmt.Errorf("cannot read capabilities: %w", err)
-			}
-			return bits&(1<<capSysTime) != 0, nil
-		}
-	}
-	return false, errors.New("cannot read capabilities: no CapBnd in /proc/1/status")
 }
 
 type clock struct {
@@ -117,7 +108,7 @@ func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 // files returns the daemon's desired files and whether it should run. systemd-timesyncd runs only if it may set the clock.
 func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	given := len(c.servers)+len(c.pools) > 0
-	may, err := MaySetClock(c.host)
+	may, err := c.host.MaySetClock()
 	if err != nil {
 		return nil, false, err
 	}

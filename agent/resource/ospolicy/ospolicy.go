@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
@@ -18,6 +19,16 @@ const (
 	dnfTimer    = "dnf-automatic.timer"
 	header      = "// Managed by provisionr-agent.\n"
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "ospolicy", Field: "os_policy", New: New, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	o := s.Pool.OsPolicy
+	v.Optional("unattended upgrades", desired.OneOf("off", "security", "all"), o.GetUnattendedUpgrades())
+	v.Optional("selinux", desired.OneOf("enforcing", "permissive", "disabled"), o.GetSelinux())
+	v.Optional("apparmor", desired.OneOf("enabled", "disabled"), o.GetApparmor())
+}
 
 // New returns a resource for each part of the pool's policy, and resources that revert removed parts.
 func New(s *desired.State, h *host.Host) []converge.Resource {

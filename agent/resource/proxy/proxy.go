@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/internal/text"
@@ -26,6 +27,16 @@ const (
 	mark        = "# The next line is provisionr-agent's."
 	maxDnf      = 1 << 20
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "proxy", New: New, Validate: validate}
+
+func validate(s *desired.State, v *desired.Validator) {
+	// The address may contain a password.
+	address := s.Machine.HttpProxy
+	v.Require(address == "" || desired.IsWord(address) && !strings.ContainsAny(address, `";`), "proxy address")
+	v.Each("host without proxy", desired.Made(".:/*-"), s.Machine.NoProxy...)
+}
 
 // New returns the resource for the machine's proxy.
 func New(s *desired.State, h *host.Host) []converge.Resource {

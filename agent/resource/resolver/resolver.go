@@ -11,9 +11,12 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // UpstreamsPath lists the DNS servers that the machine used before, one address a line.
@@ -34,6 +37,14 @@ const (
 	// maxConf bounds what is read of a resolv.conf.
 	maxConf = 64 << 10
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Proofs: []prove.Proof{{
+	Name: agentv1.Proof_RESOLVER, Covers: []string{"resolver"}, Waits: true,
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return p.UnlessFailing("resolver", p.Agreement(ctx, p.State))
+	},
+}}}
 
 // New returns the resolver resource, unless the cluster has no zones.
 func New(s *desired.State, h *host.Host) []converge.Resource {

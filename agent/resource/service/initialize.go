@@ -36,7 +36,7 @@ func (s *service) addStartup(state *desired.State) []converge.Resource {
 		s.startup = append(s.startup, &dependency{of: s, state: state, want: want, index: i})
 	}
 	if want := s.want.Initialize; want != nil && (want.PerMachine || predecessor(state) == nil) {
-		s.startup = append(s.startup, &initializer{of: s, want: want, servers: state.Initializations, after: s.appendStartup(prerequisites())})
+		s.startup = append(s.startup, &initializer{of: s, want: want, servers: state.Initializations, after: s.appendStartup(slices.Clone(s.prerequisites))})
 	}
 	return s.startup
 }

@@ -1,16 +1,12 @@
 package service
 
-// prerequisites are the kinds of resources that are in place before a service is initialized or started.
-func prerequisites() []string {
-	return []string{
-		"package", "download", "file", "group", "user", "sysctl", "hugepages", "module", "timezone", "locale", "filesystem",
-		"network", "firewall", "vpn", "hosts", "resolver", "ntp",
-	}
-}
+import (
+	"slices"
+)
 
 // After implements converge.Ordered.
 func (s *service) After() []string {
-	after := s.appendStartup(prerequisites())
+	after := s.appendStartup(slices.Clone(s.prerequisites))
 	// systemd starts no timer or path whose service is missing, and no socket whose service is already running.
 	switch base, ending := splitName(s.want.Name); ending {
 	case "timer", "path":

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -17,8 +18,33 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Kind registers the package with the agent. Services start after those of the other kinds that ask for it.
+func Kind(others []resource.Kind) resource.Kind {
+	var prerequisites []string
+	for _, k := range others {
+		if k.BeforeServices {
+			prerequisites = append(prerequisites, k.Name)
+		}
+	}
+	build := func(s *desired.State, h *host.Host) []converge.Resource { return New(s, h, prerequisites...) }
+	return resource.Kind{Name: "service", Field: "services", New: build, Validate: validate, Proofs: proofs}
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, u := range s.Pool.Services {
+		_, ending := splitName(u.Name)
+		v.Require(desired.Made(`:_.@\-`)(u.Name) && slices.Contains(unitTypes, ending), "service %q", u.Name)
+		v.Each("path that "+u.Name+" depends on", desired.IsPath, u.RestartOn...)
+		v.Require(!strings.ContainsRune(u.GetContent()+u.GetOverride(), 0), "content of service %s", u.Name)
+		if i := u.Initialize; i != nil {
+			v.Require(len(i.Command) > 0 && desired.IsPath(i.Creates) && (i.User == "" || desired.IsAccount(i.User)), "initializer of service %s", u.Name)
+		}
+	}
+}
+
 // New returns the resources for the pool's services. The first removes unlisted services, which may hold ports that new ones need.
-func New(s *desired.State, h *host.Host) []converge.Resource {
+// Prerequisites are the kinds of resources that are in place before a service is initialized or started.
+func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
 	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
 	monitor := s.Monitor(h)
@@ -41,7 +67,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		gone.listed[want.Name] = true
 		one := &service{
 			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
-			units: []*agentv1.Service{want},
+			units: []*agentv1.Service{want}, prerequisites: prerequisites,
 		}
 		if of := templates[templateOf(want.Name)]; of != nil {
 			one.units = append(one.units, of)
@@ -72,6 +98,8 @@ type service struct {
 	units []*agentv1.Service
 	// startup holds the resources that precede the first start.
 	startup []converge.Resource
+	// prerequisites are those given to New.
+	prerequisites []string
 }
 
 // Name implements converge.Resource.

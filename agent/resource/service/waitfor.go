@@ -34,7 +34,7 @@ func (d *dependency) Name() string {
 }
 
 // After implements converge.Ordered.
-func (d *dependency) After() []string { return prerequisites() }
+func (d *dependency) After() []string { return d.of.prerequisites }
 
 // Check implements converge.Resource.
 func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -30,6 +31,18 @@ const (
 	// maxMain bounds what is read of sshd_config.
 	maxMain = 1 << 20
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "sshd", Field: "ssh", New: New, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	v.Each("ssh authority", desired.IsLine, s.Machine.SshAuthorities...)
+	for name, value := range s.Pool.Ssh.GetSettings() {
+		// Match and Include would change the meaning of the following lines.
+		opens := strings.EqualFold(name, "Match") || strings.EqualFold(name, "Include")
+		v.Require(desired.Made("")(name) && !opens && desired.IsLine(value), "sshd setting %q %q", name, value)
+	}
+}
 
 // New returns the sshd resources, if the desired state has an ssh section.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fstab"
@@ -34,6 +35,15 @@ const (
 	// swapoffTimeout bounds swapoff, which reads all swapped pages back.
 	swapoffTimeout = 10 * time.Minute
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "swap", Field: "swap", New: New, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	if want := s.Pool.Swap; want != nil {
+		v.Require(desired.IsPath(want.Path) && desired.IsWord(want.Path), "swap file %q", want.Path)
+	}
+}
 
 // New returns the swap resources. If swap is not specified, they undo the agent's earlier changes.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sharedkernel"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
@@ -33,6 +34,17 @@ const (
 	// maxWatched bounds the parameters that are watched for writes. The full check covers the rest.
 	maxWatched = 256
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{Name: "sysctl", Field: "sysctl", BeforeServices: true, New: New, Validate: validate, Proofs: proofs}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for key, value := range s.Pool.Sysctl {
+		// A key becomes a path below /proc/sys.
+		escapes := slices.ContainsFunc([]string{"..", "//", "./", "/."}, func(part string) bool { return strings.Contains(key, part) })
+		v.Require(desired.Name("_.*/-")(key) && !escapes && desired.IsLine(value), "kernel parameter %q = %q", key, value)
+	}
+}
 
 // New returns one resource for all parameters, and a failing one for each that a container cannot set.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -16,6 +17,16 @@ const (
 	namePath = "/etc/timezone"
 	zoneDir  = "/usr/share/zoneinfo/"
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "timezone", Field: "timezone", BeforeServices: true,
+	New: New, Adopt: Adopt, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	v.Optional("time zone", desired.Made("_+-/"), s.Pool.Timezone)
+}
 
 // New returns a resource that sets the time zone or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -27,6 +28,29 @@ const (
 	// accountTimeout bounds useradd and similar commands, which wait for locks.
 	accountTimeout = 30 * time.Second
 )
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "user", Field: "users", BeforeServices: true,
+	New: New, Adopt: Adopt, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	inPasswd := func(name string) bool {
+		return strings.HasPrefix(name, "/") && desired.IsWord(name) && !strings.Contains(name, ":")
+	}
+	for _, u := range s.Pool.Users {
+		v.Each("user", desired.IsAccount, u.Name)
+		v.Optional("shell or home directory", inPasswd, u.Shell, u.Home)
+		v.Optional("home directory", desired.IsPath, u.Home)
+		v.Optional("primary group", desired.IsAccount, u.Group)
+		v.Each("group of user "+u.Name, desired.IsAccount, u.Groups...)
+		v.Each("sudo command", func(command string) bool { return strings.HasPrefix(command, "/") && desired.IsLine(command) }, u.Sudo...)
+		for _, key := range u.SshKeys {
+			v.Require(key == "" || desired.IsLine(key), "ssh key of user %s is more than one line", u.Name)
+		}
+	}
+}
 
 // New returns a resource for each account, and those that revoke unlisted keys, sudo rules, memberships and accounts.
 func New(s *desired.State, h *host.Host) []converge.Resource {

@@ -118,7 +118,7 @@ func TestAgentFolder(t *testing.T) {
 // stateOf is what the agent of a folder converges to.
 func stateOf(t *testing.T, dir string) string {
 	t.Helper()
-	c, err := cache.Open(filepath.Join(dir, agent.CacheDir))
+	c, err := cache.Open(filepath.Join(dir, agent.CacheDir), agent.Validate)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package prove
+package hadoop
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
 )
 
 // The simple names of the daemons' main classes.
@@ -30,21 +30,21 @@ type installation struct {
 }
 
 // findHadoop reads Hadoop's own configuration and finds its daemons among the pool's services.
-func (p *Prover) findHadoop(ctx context.Context, s *desired.State) (*installation, error) {
+func findHadoop(ctx context.Context, p *prove.Round) (*installation, error) {
 	found := &installation{site: site{}, pids: map[string]int{}}
 	for _, name := range []string{"core", "hdfs", "yarn", "mapred"} {
-		content, err := p.host.ReadFile(s.Pool.GetHadoopConfig() + "/" + name + "-site.xml")
+		content, err := p.Host.ReadFile(p.State.Pool.GetHadoopConfig() + "/" + name + "-site.xml")
 		if err != nil && (name == "core" || !errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
 		found.site.parse(string(content))
 	}
-	for _, want := range s.Pool.GetServices() {
-		u, err := p.host.Units.Unit(ctx, want.GetName())
+	for _, want := range p.State.Pool.GetServices() {
+		u, err := p.Host.Units.Unit(ctx, want.GetName())
 		if err != nil {
 			return nil, err
 		}
-		args, err := p.host.ReadFile(fmt.Sprintf("/proc/%d/cmdline", u.MainPID))
+		args, err := p.Host.ReadFile(fmt.Sprintf("/proc/%d/cmdline", u.MainPID))
 		if err != nil {
 			continue // It is not running, which the services proof reports.
 		}
@@ -60,7 +60,7 @@ func (p *Prover) findHadoop(ctx context.Context, s *desired.State) (*installatio
 // site holds the properties of Hadoop's *-site.xml files.
 type site map[string]string
 
-// siteSyntax returns the patterns of a comment and a property. An XML parser would add too much to the agent's size.
+// siteSyntax returns the patterns of a comment and a property. Unlike encoding/xml, they accept any declared encoding.
 var siteSyntax = sync.OnceValues(func() (comment, property *regexp.Regexp) {
 	return regexp.MustCompile(`(?s)<!--.*?-->`), regexp.MustCompile(`(?s)<property>(.*?)</property>|<property\s+name="([^"]*)"\s+value="([^"]*)"`)
 })
@@ -68,23 +68,17 @@ var siteSyntax = sync.OnceValues(func() (comment, property *regexp.Regexp) {
 func (c site) parse(xml string) {
 	comment, property := siteSyntax()
 	for _, m := range property.FindAllStringSubmatch(comment.ReplaceAllString(xml, ""), -1) {
-		if name := cmp.Or(m[2], between(m[1], "<name>", "</name>")); name != "" {
-			c[name] = cmp.Or(m[3], between(m[1], "<value>", "</value>"))
+		if name := cmp.Or(m[2], prove.Between(m[1], "<name>", "</name>")); name != "" {
+			c[name] = cmp.Or(m[3], prove.Between(m[1], "<value>", "</value>"))
 		}
 	}
-}
-
-func between(s, open, end string) string {
-	_, s, _ = strings.Cut(s, open)
-	s, _, _ = strings.Cut(s, end)
-	return strings.TrimSpace(s)
 }
 
 // get returns a property or its default, with up to 20 references such as ${hadoop.tmp.dir} expanded, as Hadoop does.
 func (c site) get(name, standard string) string {
 	value := cmp.Or(c[name], standard)
 	for range 20 {
-		ref := between(value, "${", "}")
+		ref := prove.Between(value, "${", "}")
 		value = strings.Replace(value, "${"+ref+"}", c[ref], 1)
 	}
 	return value
@@ -135,7 +129,7 @@ func (c site) port(of hadoopPort) uint32 {
 func (c site) master(daemon string) string {
 	switch daemon {
 	case nameNode:
-		host, _, _ := strings.Cut(between(c.get("fs.defaultFS", ""), "hdfs://", "/"), ":")
+		host, _, _ := strings.Cut(prove.Between(c.get("fs.defaultFS", ""), "hdfs://", "/"), ":")
 		return host
 	case resourceManager:
 		return c.get("yarn.resourcemanager.hostname", "")

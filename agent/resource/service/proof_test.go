@@ -1,4 +1,4 @@
-package prove
+package service
 
 import (
 	"testing"
@@ -8,12 +8,15 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 	const (
+		yes      = agentv1.ProofState_PROOF_STATE_PROVEN
+		no       = agentv1.ProofState_PROOF_STATE_FAILED
 		step     = agentv1.FailureKind_FAILURE_KIND_STEP
 		unit     = agentv1.FailureKind_FAILURE_KIND_UNIT
 		starting = agentv1.FailureKind_FAILURE_KIND_STARTING
@@ -43,11 +46,11 @@ func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 			run := func() (*converge.Run, error) {
 				return &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a.service", Err: c.err}}}, nil
 			}
-			p := &Prover{host: &h}
-			p.services(t.Context(), s, run)
+			p := &prove.Round{Prover: &prove.Prover{Config: prove.Config{Host: &h}}, State: s, Run: run}
+			judge(t.Context(), p)
 			time.Sleep(time.Minute)
-			if v := p.services(t.Context(), s, run); v.state != c.state || v.failure.GetKind() != c.kind {
-				t.Errorf("%s: got %v, %v, want %v, %v", c.name, v.state, v.failure, c.state, c.kind)
+			if v := judge(t.Context(), p); v.State != c.state || v.Failure.GetKind() != c.kind {
+				t.Errorf("%s: got %v, %v, want %v, %v", c.name, v.State, v.Failure, c.state, c.kind)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package prove
+package user
 
 import (
 	"cmp"
@@ -10,24 +10,25 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/desired"
-	"github.com/provisionr/provisionr/agent/resource/user"
+	"github.com/provisionr/provisionr/agent/prove"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// users checks /etc/passwd, /etc/group and each account's authorized keys.
-func (p *Prover) users(s *desired.State) verdict {
+var proofs = []prove.Proof{{Name: agentv1.Proof_USERS, Covers: []string{"user", "group", "account"}, Waits: true, Observe: observe}}
+
+// observe checks /etc/passwd, /etc/group and each account's authorized keys.
+func observe(p *prove.Round) prove.Verdict {
 	const expected = "users as desired"
-	if len(s.Pool.GetUsers())+len(s.Pool.GetGroups()) == 0 {
-		return nothing
+	if len(p.State.Pool.GetUsers())+len(p.State.Pool.GetGroups()) == 0 {
+		return prove.Nothing
 	}
-	accounts, err := p.database("/etc/passwd")
-	groups, err2 := p.database("/etc/group")
+	accounts, err := database(p, "/etc/passwd")
+	groups, err2 := database(p, "/etc/group")
 	if err := cmp.Or(err, err2); err != nil {
-		return blind(expected, err)
+		return prove.Blind(expected, err)
 	}
 	var wrong []string
-	for _, u := range s.Pool.GetUsers() {
+	for _, u := range p.State.Pool.GetUsers() {
 		account, exists := accounts[u.Name]
 		switch {
 		case u.Absent && exists:
@@ -40,7 +41,7 @@ func (p *Prover) users(s *desired.State) verdict {
 		case u.Shell != "" && account[6] != u.Shell:
 			wrong = append(wrong, fmt.Sprintf("account %s has shell %s, not %s", u.Name, account[6], u.Shell))
 		default:
-			if problem := p.keys(u, account); problem != "" {
+			if problem := wrongKeys(p, u, account); problem != "" {
 				wrong = append(wrong, "account "+u.Name+" "+problem)
 			}
 			for _, g := range u.Groups {
@@ -50,7 +51,7 @@ func (p *Prover) users(s *desired.State) verdict {
 			}
 		}
 	}
-	for _, g := range s.Pool.GetGroups() {
+	for _, g := range p.State.Pool.GetGroups() {
 		line, exists := groups[g.Name]
 		switch {
 		case g.Absent && exists:
@@ -62,17 +63,17 @@ func (p *Prover) users(s *desired.State) verdict {
 			wrong = append(wrong, fmt.Sprintf("group %s has gid %s, not %d", g.Name, line[2], g.Gid))
 		}
 	}
-	return mismatch(expected, wrong, repairs)
+	return prove.Mismatch(expected, wrong, prove.Repairs)
 }
 
-// keys says what is wrong with the keys of an account, given its fields in passwd(5), or returns "".
-func (p *Prover) keys(want *agentv1.User, account []string) string {
+// wrongKeys says what is wrong with the keys of an account, given its fields in passwd(5), or returns "".
+func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	uid, _ := strconv.Atoi(account[2])
-	exclusive, err := user.OnlyListedKeys(p.host, want, uid, account[5])
+	exclusive, err := OnlyListedKeys(p.Host, want, uid, account[5])
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""
 	}
-	content, unread := p.host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
+	content, unread := p.Host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
 	if err != nil || unread != nil && !errors.Is(unread, fs.ErrNotExist) {
 		return "has keys that cannot be inspected"
 	}
@@ -101,8 +102,8 @@ func keyLines(content string) (keys []string) {
 }
 
 // database reads passwd(5) or group(5): the fields of each line by name. As in the C library, the first line for a name counts.
-func (p *Prover) database(name string) (map[string][]string, error) {
-	content, err := p.host.ReadFile(name)
+func database(p *prove.Round, name string) (map[string][]string, error) {
+	content, err := p.Host.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}

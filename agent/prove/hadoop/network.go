@@ -1,4 +1,4 @@
-package prove
+package hadoop
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -29,43 +30,43 @@ const (
 
 // javaName proves the result of InetAddress.getLocalHost().getCanonicalHostName(), by making the same calls to the C library. A
 // running DataNode is asked as well, because it keeps the name that it found at its start.
-func (p *Prover) javaName(ctx context.Context, s *desired.State, h *installation) verdict {
-	m := s.Machine
+func javaName(ctx context.Context, p *prove.Round, h *installation) prove.Verdict {
+	m := p.State.Machine
 	expected := "Java calls this machine " + m.GetFqdn()
-	kernelName, err := p.host.ReadFile("/proc/sys/kernel/hostname")
+	kernelName, err := p.Host.ReadFile("/proc/sys/kernel/hostname")
 	if err != nil {
-		return unprovable(expected, firstLine(err.Error()), "see whether /proc is mounted")
+		return prove.Unprovable(expected, prove.FirstLine(err.Error()), "see whether /proc is mounted")
 	}
 	hostName := strings.TrimSpace(string(kernelName))
-	local, err := p.getent(ctx, "ahosts", []string{hostName})
+	local, err := getent(ctx, p, "ahosts", []string{hostName})
 	if err != nil {
-		return unprovable(expected, firstLine(err.Error()), checkResolver)
+		return prove.Unprovable(expected, prove.FirstLine(err.Error()), checkResolver)
 	}
 	if _, ok := local[m.GetAddress()]; !ok {
-		return failed(expected, fmt.Sprintf(`%s does not resolve to %s: daemons fail with "java.net.UnknownHostException" or bind to another address`,
+		return prove.Failed(expected, fmt.Sprintf(`%s does not resolve to %s: daemons fail with "java.net.UnknownHostException" or bind to another address`,
 			hostName, m.GetAddress()), checkResolver)
 	}
-	names, err := p.canonicalNames(ctx, []string{m.GetAddress()})
+	names, err := canonicalNames(ctx, p, []string{m.GetAddress()})
 	if err != nil {
-		return unprovable(expected, firstLine(err.Error()), checkResolver)
+		return prove.Unprovable(expected, prove.FirstLine(err.Error()), checkResolver)
 	}
 	if name := names[m.GetAddress()]; !strings.EqualFold(name, m.GetFqdn()) {
-		return failed(expected, "getCanonicalHostName returns "+name, checkResolver)
+		return prove.Failed(expected, "getCanonicalHostName returns "+name, checkResolver)
 	}
-	if name := p.dataNodeName(ctx, m.GetAddress(), h); name != "" && !strings.EqualFold(name, h.site.get("dfs.datanode.hostname", m.GetFqdn())) {
-		return failed(expected, "the DataNode has registered as "+name, "restart the DataNode")
+	if name := dataNodeName(ctx, p, m.GetAddress(), h); name != "" && !strings.EqualFold(name, h.site.get("dfs.datanode.hostname", m.GetFqdn())) {
+		return prove.Failed(expected, "the DataNode has registered as "+name, "restart the DataNode")
 	}
-	return proven(expected, expected)
+	return prove.Proven(expected, expected)
 }
 
 // dataNodeName asks the local DataNode for its name. It returns "" if there is none that answers plain HTTP.
-func (p *Prover) dataNodeName(ctx context.Context, address string, h *installation) string {
+func dataNodeName(ctx context.Context, p *prove.Round, address string, h *installation) string {
 	if h.pids[dataNode] == 0 {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := context.WithTimeout(ctx, prove.Timeout)
 	defer cancel()
-	conn, err := p.dial(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(h.site.port(dataNodeWeb)))))
+	conn, err := p.Dial(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(h.site.port(dataNodeWeb)))))
 	if err != nil {
 		return ""
 	}
@@ -77,26 +78,26 @@ func (p *Prover) dataNodeName(ctx context.Context, address string, h *installati
 	if err != nil {
 		return ""
 	}
-	return between(string(answer), `"DatanodeHostname" : "`, `"`)
+	return prove.Between(string(answer), `"DatanodeHostname" : "`, `"`)
 }
 
 // nameNodeView repeats, on the NameNode's machine, the lookup with which DatanodeManager.registerDatanode admits a DataNode. It covers
 // the machines of all pools that this one refers to.
-func (p *Prover) nameNodeView(ctx context.Context, s *desired.State, h *installation) verdict {
+func nameNodeView(ctx context.Context, p *prove.Round, h *installation) prove.Verdict {
 	const expected = "the NameNode resolves each machine's address to its name and back"
 	if h.pids[nameNode] == 0 {
-		return proven(expected, "no NameNode runs here")
+		return prove.Proven(expected, "no NameNode runs here")
 	}
 	var wrong []string
-	members := allMembers(s)
+	members := allMembers(p.State)
 	for batch := range slices.Chunk(members[:min(len(members), maxResolved)], getentBatch) {
 		var addresses []string
 		for _, m := range batch {
 			addresses = append(addresses, m.Address)
 		}
-		names, err := p.canonicalNames(ctx, addresses)
+		names, err := canonicalNames(ctx, p, addresses)
 		if err != nil {
-			return unprovable(expected, firstLine(err.Error()), checkResolver)
+			return prove.Unprovable(expected, prove.FirstLine(err.Error()), checkResolver)
 		}
 		for _, m := range batch {
 			if name := names[m.Address]; name == m.Address {
@@ -107,7 +108,7 @@ func (p *Prover) nameNodeView(ctx context.Context, s *desired.State, h *installa
 			}
 		}
 	}
-	return mismatch(expected, wrong, checkResolver)
+	return prove.Mismatch(expected, wrong, checkResolver)
 }
 
 // allMembers returns the machines that have an address and are not being removed.
@@ -119,12 +120,12 @@ func allMembers(s *desired.State) (all []*agentv1.Member) {
 }
 
 // canonicalNames maps addresses to names as Java does: to the reverse name if that resolves to the address, else to the address itself.
-func (p *Prover) canonicalNames(ctx context.Context, addresses []string) (map[string]string, error) {
-	names, err := p.getent(ctx, "hosts", addresses)
+func canonicalNames(ctx context.Context, p *prove.Round, addresses []string) (map[string]string, error) {
+	names, err := getent(ctx, p, "hosts", addresses)
 	if err != nil {
 		return nil, err
 	}
-	confirmed, err := p.getent(ctx, "ahosts", slices.Sorted(maps.Values(names)))
+	confirmed, err := getent(ctx, p, "ahosts", slices.Sorted(maps.Values(names)))
 	for _, address := range addresses {
 		if confirmed[address] == "" || names[address] == "" {
 			names[address] = address
@@ -134,12 +135,12 @@ func (p *Prover) canonicalNames(ctx context.Context, addresses []string) (map[st
 }
 
 // getent looks keys up through the C library, and maps each address in the output to the word after it.
-func (p *Prover) getent(ctx context.Context, database string, keys []string) (map[string]string, error) {
+func getent(ctx context.Context, p *prove.Round, database string, keys []string) (map[string]string, error) {
 	found := map[string]string{}
 	if len(keys) == 0 {
 		return found, nil
 	}
-	r, err := p.host.Commands.Run(ctx, host.Command{Path: "getent", Args: append([]string{database, "--"}, keys...)})
+	r, err := p.Host.Commands.Run(ctx, host.Command{Path: "getent", Args: append([]string{database, "--"}, keys...)})
 	for line := range strings.Lines(string(r.Stdout)) {
 		if fields := strings.Fields(line); len(fields) > 1 {
 			found[fields[0]] = cmp.Or(found[fields[0]], fields[1])
@@ -149,13 +150,13 @@ func (p *Prover) getent(ctx context.Context, database string, keys []string) (ma
 }
 
 // portsReachable proves that no firewall separates this machine from the masters, or from the daemons of its peers.
-func (p *Prover) portsReachable(ctx context.Context, s *desired.State, h *installation) verdict {
+func portsReachable(ctx context.Context, p *prove.Round, h *installation) prove.Verdict {
 	type probe struct {
 		hadoopPort
 		to *agentv1.Member
 	}
 	var probes []probe
-	members := allMembers(s)
+	members := allMembers(p.State)
 	for _, port := range hadoopPorts {
 		if !port.needed || h.site.port(port) == 0 {
 			continue
@@ -164,28 +165,28 @@ func (p *Prover) portsReachable(ctx context.Context, s *desired.State, h *instal
 		if i := slices.IndexFunc(members, func(m *agentv1.Member) bool { return strings.EqualFold(m.Fqdn, master) }); i >= 0 {
 			probes = append(probes, probe{port, members[i]})
 		} else if h.pids[port.daemon] != 0 {
-			for _, peer := range Sample(s) {
+			for _, peer := range prove.Sample(p.State) {
 				probes = append(probes, probe{port, peer})
 			}
 		}
 	}
 	wrong := make([]string, len(probes))
-	inParallel(len(probes), func(i int) {
-		if q, port := probes[i], h.site.port(probes[i].hadoopPort); p.filtered(ctx, q.to.Address, port) {
+	prove.InParallel(len(probes), func(i int) {
+		if q, port := probes[i], h.site.port(probes[i].hadoopPort); filtered(ctx, p, q.to.Address, port) {
 			wrong[i] = fmt.Sprintf(`%s:%d (%s) is filtered: calls fail with "ConnectTimeoutException"`, q.to.Name, port, q.property)
 		}
 	})
-	return mismatch("Hadoop's ports are reachable from here", slices.DeleteFunc(wrong, func(w string) bool { return w == "" }),
-		"allow the port in that pool's firewall; see `provisionr reach POOL --from "+s.Machine.GetPool()+"`")
+	return prove.Mismatch("Hadoop's ports are reachable from here", slices.DeleteFunc(wrong, func(w string) bool { return w == "" }),
+		"allow the port in that pool's firewall; see `provisionr reach POOL --from "+p.State.Machine.GetPool()+"`")
 }
 
 // filtered reports whether a port stays silent while its machine answers. A machine or daemon that is down is not this machine's fault.
-func (p *Prover) filtered(ctx context.Context, address string, port uint32) bool {
+func filtered(ctx context.Context, p *prove.Round, address string, port uint32) bool {
 	for range 3 {
-		if r, _ := p.connect(ctx, address, port, 0); r != silent {
+		if reply, _ := p.Connect(ctx, address, port, 0); reply != prove.Silent {
 			return false
 		}
-		if r, _ := p.connect(ctx, address, ConfirmPort, 0); r != connected {
+		if reply, _ := p.Connect(ctx, address, prove.ConfirmPort, 0); reply != prove.Connected {
 			return false
 		}
 	}
@@ -194,23 +195,23 @@ func (p *Prover) filtered(ctx context.Context, address string, port uint32) bool
 
 // portsClosed proves that no rule opens a daemon's port to every address. The firewall and peer.firewall proofs show that the rules are in
 // force.
-func portsClosed(_ context.Context, s *desired.State, h *installation) verdict {
+func portsClosed(_ context.Context, p *prove.Round, h *installation) prove.Verdict {
 	const expected = "Hadoop's ports are closed to the world"
 	const remedy = "allow them only from the cluster's pools and your own ranges: without Kerberos, anyone who reaches them can run code"
-	if !s.Pool.GetFirewall().GetEnabled() {
-		return unprovable(expected, "the pool's firewall is disabled", remedy)
+	if !p.State.Pool.GetFirewall().GetEnabled() {
+		return prove.Unprovable(expected, "the pool's firewall is disabled", remedy)
 	}
 	var wrong []string
-	for _, rule := range s.Pool.GetFirewall().GetRules() {
+	for _, rule := range p.State.Pool.GetFirewall().GetRules() {
 		if rule.Drop || rule.Protocol == "udp" || !slices.ContainsFunc(rule.Cidrs, func(c string) bool { return strings.HasSuffix(c, "/0") }) {
 			continue
 		}
 		for _, of := range hadoopPorts {
 			port := h.site.port(of)
-			if h.pids[of.daemon] != 0 && covers(rule, port) {
+			if h.pids[of.daemon] != 0 && prove.Covers(rule, port) {
 				wrong = append(wrong, fmt.Sprintf("rule %s opens port %d of the %s to any address", rule.Name, port, of.daemon))
 			}
 		}
 	}
-	return mismatch(expected, wrong, remedy)
+	return prove.Mismatch(expected, wrong, remedy)
 }

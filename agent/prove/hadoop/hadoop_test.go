@@ -1,4 +1,4 @@
-package prove
+package hadoop
 
 import (
 	"os"
@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/e2e/support/provetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -22,12 +23,12 @@ const yarnSite = `<configuration>
 </configuration>`
 
 // hadoopWorld has a healthy NameNode and NodeManager. Its getent prints the file getent/DATABASE.
-func hadoopWorld(t *testing.T) (*world, *desired.State) {
-	w, s := newWorld(t), state()
+func hadoopWorld(t *testing.T) (*provetest.World, *desired.State) {
+	w, s := provetest.New(t, Proofs...), provetest.State()
 	s.Pool.HadoopConfig = "/etc/hadoop"
 	s.Pool.Services = []*agentv1.Service{{Name: "nn.service"}, {Name: "nm.service"}}
 	for i, service := range s.Pool.Services {
-		w.host.Units.(*hosttest.Units).Set(service.Name, host.Unit{Active: "active", MainPID: 7 + i})
+		w.Host.Units.(*hosttest.Units).Set(service.Name, host.Unit{Active: "active", MainPID: 7 + i})
 	}
 	for name, content := range map[string]string{
 		"etc/hadoop/core-site.xml": "", "etc/hadoop/yarn-site.xml": yarnSite,
@@ -39,11 +40,11 @@ func hadoopWorld(t *testing.T) (*world, *desired.State) {
 		"getent/hosts":  "10.0.0.1  zk-1.example.internal zk-1\n10.0.0.2  zk-2.example.internal\n",
 		"getent/ahosts": "10.0.0.1  STREAM zk-1.example.internal\n10.0.0.2  STREAM zk-2.example.internal\n",
 	} {
-		w.write(t, name, content)
+		w.Write(t, name, content)
 	}
 	for _, database := range []string{"hosts", "ahosts"} {
-		w.host.Commands.(*hosttest.Commands).On("getent "+database, func(hosttest.Call) (host.Result, error) {
-			out, err := w.host.ReadFile("/getent/" + database)
+		w.Host.Commands.(*hosttest.Commands).On("getent "+database, func(hosttest.Call) (host.Result, error) {
+			out, err := w.Host.ReadFile("/getent/" + database)
 			return host.Result{Stdout: out}, err
 		})
 	}
@@ -51,18 +52,18 @@ func hadoopWorld(t *testing.T) (*world, *desired.State) {
 }
 
 func TestHadoopInstallation(t *testing.T) {
-	file := func(name, content string) func(*world, *desired.State) {
-		return func(w *world, _ *desired.State) { w.write(t, name, content) }
+	file := func(name, content string) func(*provetest.World, *desired.State) {
+		return func(w *provetest.World, _ *desired.State) { w.Write(t, name, content) }
 	}
-	drop := func(addresses ...string) func(*world, *desired.State) {
-		return func(w *world, _ *desired.State) {
+	drop := func(addresses ...string) func(*provetest.World, *desired.State) {
+		return func(w *provetest.World, _ *desired.State) {
 			for _, address := range addresses {
-				w.ports[address] = port{err: os.ErrDeadlineExceeded}
+				w.Ports[address] = provetest.Port{Err: os.ErrDeadlineExceeded}
 			}
 		}
 	}
 	for name, c := range map[string]struct {
-		spoil        func(*world, *desired.State)
+		spoil        func(*provetest.World, *desired.State)
 		fails, found string
 	}{
 		"healthy":          {drop(), "", ""},
@@ -75,13 +76,13 @@ func TestHadoopInstallation(t *testing.T) {
 		"a full disk":      {file("etc/hadoop/yarn-site.xml", strings.Replace(yarnSite, "100", "-1", 1)), "disk", "local-dirs usable space"},
 		"huge pages":       {file("sys/kernel/mm/transparent_hugepage/enabled", "[always] never\n"), "hugepages", "always"},
 		"swappiness":       {file("proc/sys/vm/swappiness", "60\n"), "swappiness", "60"},
-		"open to all":      {func(_ *world, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 }, "exposure", "port 8020 of the NameNode"},
+		"open to all":      {func(_ *provetest.World, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 }, "exposure", "port 8020 of the NameNode"},
 	} {
 		w, s := hadoopWorld(t)
 		c.spoil(w, s)
 		var fails, found []string
-		for _, p := range runProofs(t.Context(), "m-1", w.hadoopInstallation(t.Context(), s)) {
-			if p.State != yes {
+		for _, p := range w.Own(t.Context(), s) {
+			if p.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 				fails, found = append(fails, strings.TrimPrefix(p.Assumption, "hadoop.")), append(found, p.Found)
 			}
 		}
@@ -93,10 +94,10 @@ func TestHadoopInstallation(t *testing.T) {
 
 func TestJavaStartsFromTheKernelsHostName(t *testing.T) {
 	w, s := hadoopWorld(t)
-	w.write(t, "proc/sys/kernel/hostname", "other\n")
-	w.host.Commands.(*hosttest.Commands).Answer("getent ahosts -- other", "")
-	got := runProofs(t.Context(), "m-1", w.hadoopInstallation(t.Context(), s))[0]
-	if want := "other does not resolve"; got.State != no || !strings.Contains(got.Found, want) {
+	w.Write(t, "proc/sys/kernel/hostname", "other\n")
+	w.Host.Commands.(*hosttest.Commands).Answer("getent ahosts -- other", "")
+	got := w.Own(t.Context(), s)[0]
+	if want := "other does not resolve"; got.State != agentv1.ProofState_PROOF_STATE_FAILED || !strings.Contains(got.Found, want) {
 		t.Errorf("got %v, want a failure with %q", got, want)
 	}
 }

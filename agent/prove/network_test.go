@@ -1,0 +1,25 @@
+package prove
+
+import (
+	"errors"
+	"net/netip"
+	"os"
+	"testing"
+)
+
+func TestPing(t *testing.T) {
+	for _, a := range []string{"127.0.0.1", "::1"} {
+		// Only root may; a namespace may have no IPv6.
+		err := ping(t.Context(), netip.MustParseAddr(a))
+		if err != nil && !errors.Is(err, os.ErrPermission) && a == "127.0.0.1" {
+			t.Errorf("%s: %v", a, err)
+		}
+	}
+}
+
+func TestLinksOfThisMachine(t *testing.T) {
+	all, err := links()
+	if err != nil || len(all) == 0 {
+		t.Fatalf("%v, %v", all, err)
+	}
+}

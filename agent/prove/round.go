@@ -1,0 +1,99 @@
+package prove
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// Round is what the proofs of one set share.
+type Round struct {
+	*Prover
+	State *desired.State
+	// Run returns the results of the resource checks. It waits for them until the proofs' deadline.
+	Run func() (*converge.Run, error)
+	// Shared holds what several proofs look up only once.
+	Shared sync.Map
+}
+
+// startCheck starts one resource check that all proofs share. join waits for it to end.
+func (p *Prover) startCheck(ctx context.Context) (run func() (*converge.Run, error), join func()) {
+	var r *converge.Run
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		r, err = p.check(ctx)
+	}()
+	return func() (*converge.Run, error) {
+		select {
+		case <-done:
+			return r, err
+		case <-ctx.Done():
+			return nil, errors.New("the resources are still being checked")
+		}
+	}, func() { <-done }
+}
+
+func (p *Prover) check(ctx context.Context) (*converge.Run, error) {
+	if p.Results == nil {
+		return nil, errors.New("the resources have not been checked")
+	}
+	run, err := p.Results(ctx)
+	if err == nil && run == nil {
+		err = errors.New("the resources have not been checked yet")
+	}
+	return run, err
+}
+
+// Resources proves that all resources of the kinds are as desired.
+func (p *Round) Resources(what string, kinds ...string) Verdict {
+	expected := what + " as desired"
+	r, err := p.Run()
+	if err != nil {
+		return Unprovable(expected, "not known: "+FirstLine(err.Error()), "wait for the agent's next run")
+	}
+	v := Proven(expected, "as desired")
+	// Backward, so that the first difference is the one that remains. A failure outranks any other difference.
+	for _, o := range slices.Backward(r.Outcomes) {
+		kind, _, _ := strings.Cut(o.Resource, "/")
+		if !slices.Contains(kinds, kind) {
+			continue
+		}
+		switch f := o.Failure(); {
+		case f != nil:
+			v = FailedWith(expected, f)
+		case v.Failure != nil:
+		case o.Err != nil && !errors.Is(o.Err, converge.ErrAudit):
+			v = Failed(expected, o.Resource+": "+FirstLine(o.Err.Error()), "see the machine's events")
+		case o.Diff != "" && !o.Changed:
+			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), Repairs)
+		}
+	}
+	return v
+}
+
+// UnlessFailing returns what was seen, unless a resource of the kind fails or differs in an audit. A wait for a turn does not count.
+func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
+	v := p.Resources(kind+" settings", kind)
+	if v.State != agentv1.ProofState_PROOF_STATE_FAILED {
+		return seen
+	}
+	if last, err := p.Run(); err == nil && !Failing(last, kind) {
+		return seen
+	}
+	return v
+}
+
+// Failing reports whether a resource of the kind is left as it is for another reason than a turn, as after a failure or in an audit.
+func Failing(run *converge.Run, kind string) bool {
+	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
+		return strings.HasPrefix(o.Resource, kind+"/") && o.Err != nil && !o.Waits()
+	})
+}

@@ -1,0 +1,105 @@
+package filesystem
+
+import (
+	"cmp"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_FILESYSTEMS, Covers: []string{"filesystem"}, Waits: true, Observe: observe,
+	Wanted: func(s *desired.State) bool { return len(s.Pool.GetFilesystems()) > 0 },
+}}
+
+// observe checks the mounts (proc_pid_mountinfo(5)), and that each is configured by UUID.
+func observe(p *prove.Round) prove.Verdict {
+	const expected = "filesystems as desired"
+	if p.State.Machine.GetSharedKernel() {
+		return prove.SharedKernel(expected)
+	}
+	content, err := p.Host.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return prove.Unprovable(expected, "the kernel does not list its mounts", "see whether /proc is mounted")
+	}
+	mounted := make(map[string][2]string) // type and device of the topmost mount, by mount point
+	readOnly := make(map[string]bool)
+	for line := range strings.Lines(string(content)) {
+		before, after, ok := strings.Cut(line, " - ")
+		left, right := strings.Fields(before), strings.Fields(after)
+		if ok && len(left) > 5 && len(right) > 2 {
+			// After an error, newer kernels leave ext4 flagged as writable and add emergency_ro.
+			options := strings.Split(left[5]+","+right[2], ",")
+			readOnly[unescape(left[4])] = slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
+			mounted[unescape(left[4])] = [2]string{right[0], unescape(right[1])}
+		}
+	}
+	table, _ := p.Host.ReadFile("/etc/fstab") // A missing file is reported below as a missing entry.
+	ids := uuids(p)
+	var wrong []string
+	for _, f := range p.State.Pool.GetFilesystems() {
+		is, ok := mounted[f.Path]
+		kind := cmp.Or(f.Type, "ext4")
+		switch id := ids[is[1]]; {
+		case !ok:
+			wrong = append(wrong, f.Path+" is not mounted")
+		case is[0] != kind:
+			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
+		case readOnly[f.Path] && !slices.Contains(f.Options, "ro"):
+			return prove.Failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
+		case id == "":
+			wrong = append(wrong, fmt.Sprintf("%s is mounted from %s, which has no UUID", f.Path, is[1]))
+		case !byUUID(string(table), f.Path, id) && !mountUnit(p, f.Path, id):
+			wrong = append(wrong, f.Path+" is not mounted by its UUID at boot")
+		}
+	}
+	return prove.Mismatch(expected, wrong, prove.Repairs)
+}
+
+// uuids are the UUIDs of file systems by device, as udev links them.
+func uuids(p *prove.Round) map[string]string {
+	root, err := p.Host.Open()
+	if err != nil {
+		return nil
+	}
+	defer root.Close()
+	const dir = "dev/disk/by-uuid"
+	entries, err := fs.ReadDir(root.FS(), dir)
+	if err != nil {
+		return nil
+	}
+	ids := make(map[string]string)
+	for _, e := range entries {
+		if target, err := root.Readlink(path.Join(dir, e.Name())); err == nil {
+			ids["/"+path.Join(dir, target)] = e.Name()
+		}
+	}
+	return ids
+}
+
+// mountUnit reports whether a mount point's unit (systemd.mount(5)) refers to the UUID.
+func mountUnit(p *prove.Round, place, id string) bool {
+	unit, err := p.Host.ReadFile("/etc/systemd/system/" + host.UnitForPath(place, "mount"))
+	return err == nil && slices.Contains(strings.Split(string(unit), "\n"), "What=/dev/disk/by-uuid/"+id)
+}
+
+// byUUID reports whether a mount point's entry in fstab(5) refers to the UUID.
+func byUUID(table, place, id string) bool {
+	for line := range strings.Lines(table) {
+		fields := strings.Fields(line)
+		if len(fields) > 1 && unescape(fields[1]) == place && (strings.EqualFold(strings.Trim(fields[0], `"`), "UUID="+id) || strings.EqualFold(fields[0], "/dev/disk/by-uuid/"+id)) {
+			return true
+		}
+	}
+	return false
+}
+
+// unescape undoes the octal escapes of fstab(5) and mountinfo.
+var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace

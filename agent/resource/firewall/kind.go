@@ -1,0 +1,27 @@
+package firewall
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource"
+)
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "firewall", Field: "firewall", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	v.Each("servers' range", desired.IsRange, s.Machine.ServerRanges...)
+	for _, r := range slices.Concat(s.Pool.Firewall.GetRules(), s.Pool.Firewall.GetEgress()) {
+		v.Each("name of a firewall rule", desired.Name("-"), r.Name)
+		v.Each("protocol of firewall rule "+r.Name, desired.OneOf("tcp", "udp"), r.Protocol)
+		v.Each("source of firewall rule "+r.Name, desired.IsRange, r.Cidrs...)
+		v.Each("pool or machine of firewall rule "+r.Name, desired.Name("-"), slices.Concat(r.Pools, r.Machines)...)
+		for _, p := range r.Ports {
+			v.Require(1 <= p.First && p.First <= p.Last && p.Last <= 65535, "ports %d-%d of firewall rule %s", p.First, p.Last, r.Name)
+		}
+	}
+}

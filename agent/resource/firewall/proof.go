@@ -1,0 +1,82 @@
+package firewall
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/internal/port"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_FIREWALL, Covers: []string{"firewall"}, Judge: judgeInbound,
+}, {
+	Name: agentv1.Proof_FIREWALL_EGRESS, Covers: []string{"firewall"}, Judge: judgeEgress,
+	Wanted: func(s *desired.State) bool {
+		return s.Pool.GetFirewall().GetEnabled() && len(s.Pool.GetFirewall().GetEgress()) > 0
+	},
+}}
+
+// inPlace is the finding when the kernel has the agent's firewall table.
+const inPlace = "policy in place"
+
+// judgeInbound proves the machine's own part: the policy is in place, and the listener that peers must not reach is there.
+func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
+	if !p.State.Pool.GetFirewall().GetEnabled() {
+		if v := p.Resources("no firewall", "firewall"); v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+			return v
+		}
+		return prove.Proven("no firewall", "none, as the pool wants it")
+	}
+	v := p.Resources("firewall", "firewall")
+	if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+		return v
+	}
+	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, prove.ProbeTimeout)
+	if reply != prove.Connected || line != p.State.Machine.GetMachineId() {
+		return prove.Failed(v.Expected, fmt.Sprintf("the listener of the deny proof does not answer on port %d", prove.CanaryPort), "check what uses the port on the machine, and the agent's log")
+	}
+	return prove.Proven(v.Expected, inPlace)
+}
+
+// judgeEgress proves that a ready peer's SSH port is reachable exactly if an egress rule allows it. Without such a peer, the check of the
+// kernel's table decides.
+func judgeEgress(ctx context.Context, p *prove.Round) prove.Verdict {
+	v := p.Resources("egress rules", "firewall")
+	if v.State == agentv1.ProofState_PROOF_STATE_FAILED {
+		return v
+	}
+	peers := prove.Sample(p.State)
+	at := slices.IndexFunc(peers, func(m *agentv1.Member) bool { return m.Ready })
+	if at < 0 {
+		if v.State == agentv1.ProofState_PROOF_STATE_PROVEN {
+			v.Found = inPlace + "; there is no ready peer to test them against"
+		}
+		return v
+	}
+	peer := peers[at]
+	to, err := netip.ParseAddr(peer.Address)
+	if err != nil {
+		return v
+	}
+	if prove.EgressAllows(p.State, to, port.SSH) {
+		if reply, _ := p.Connect(ctx, peer.Address, port.SSH, 0); reply != prove.Connected {
+			return prove.Failed(fmt.Sprintf("port %d of %s reached", port.SSH, peer.Name), "no answer", "see nft list chain inet provisionr output on this machine, and the firewall of "+peer.Name)
+		}
+		v.Found = inPlace + fmt.Sprintf("; port %d of %s reached, as a rule allows", port.SSH, peer.Name)
+		return v
+	}
+	expected := fmt.Sprintf("port %d of %s not reached", port.SSH, peer.Name)
+	if reply, _ := p.Connect(ctx, peer.Address, port.SSH, 0); reply == prove.Connected {
+		return prove.Failed(expected, "it was reached", "see nft list table inet provisionr on this machine: "+prove.Repairs)
+	}
+	// The failed connection proves nothing if the peer is down. Ping is always allowed, and shows that it is up.
+	if err := p.Ping(ctx, to); err != nil {
+		return prove.Unprovable(expected, peer.Name+" does not answer a ping either", "wait until it is up")
+	}
+	return prove.Proven(expected, expected)
+}

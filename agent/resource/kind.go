@@ -1,0 +1,28 @@
+package resource
+
+import (
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+)
+
+// Kind is all that the agent knows about one kind of resource.
+type Kind struct {
+	// Name is what the names of its resources start with, up to the slash.
+	Name string
+	// Field is the field of the pool's component that has its settings, if any. A simulated resource changes when it does.
+	Field protoreflect.Name
+	// BeforeServices says that its resources are in place before a service is initialized or started.
+	BeforeServices bool
+	// New builds its resources for a valid state.
+	New func(*desired.State, *host.Host) []converge.Resource
+	// Adopt, if set, takes over what an earlier release of the agent made for a state.
+	Adopt func(*desired.State, *host.Host) error
+	// Validate, if set, refuses values that would escape from a path, a command line or a configuration file. It must accept all that
+	// servers do: a refusal stops the whole state.
+	Validate func(*desired.State, *desired.Validator)
+	Proofs   []prove.Proof
+}

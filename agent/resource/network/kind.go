@@ -1,0 +1,21 @@
+package network
+
+import (
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource"
+)
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "network", Field: "networking", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	n := s.Pool.Networking
+	v.Require(n.GetMtu() == 0 || n.Mtu >= 1280 && n.Mtu <= 9216, "mtu %d", n.GetMtu())
+	v.Each("further address", desired.IsRange, n.GetAddresses()...)
+	for _, r := range n.GetRoutes() {
+		v.Require(desired.IsRange(r.To) && desired.IsAddress(r.Via), "route to %q through %q", r.To, r.Via)
+	}
+}

@@ -1,0 +1,20 @@
+package pkg
+
+import (
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource"
+)
+
+// Kind registers the package with the agent.
+var Kind = resource.Kind{
+	Name: "package", Field: "packages", BeforeServices: true,
+	New: New, Validate: validate, Proofs: proofs,
+}
+
+func validate(s *desired.State, v *desired.Validator) {
+	for _, p := range s.Pool.Packages {
+		v.Each("package", desired.Name("+.-"), p.Name)
+		v.Optional("version of package "+p.Name, desired.Name(".+:~-"), p.Version)
+		v.Optional("repository of package "+p.Name, desired.Name("-_."), p.Repository)
+	}
+}

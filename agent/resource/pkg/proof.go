@@ -1,0 +1,95 @@
+package pkg
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/prove"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_PACKAGES, Covers: []string{"package"}, Waits: true,
+	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
+		return p.UnlessFailing("proxy", prove.Both(p.Resources("packages", "package"), observe(p)))
+	},
+}}
+
+// dpkgEntry is a package's entry in dpkg's status file (dpkg-query(1), deb822(5)).
+type dpkgEntry struct {
+	version         string
+	installed, held bool
+}
+
+// observe checks presence, version and hold in dpkg's database. On systems without dpkg, the resource's check decides. So it does
+// for the origin, which it records at installation: a repository may since have dropped the installed version.
+func observe(p *prove.Round) prove.Verdict {
+	wanted := p.State.Pool.GetPackages()
+	content, err := p.Host.ReadFile("/var/lib/dpkg/status")
+	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 {
+		return prove.Nothing
+	}
+	const expected = "packages as desired"
+	if err != nil {
+		return prove.Blind(expected, err)
+	}
+	found, provided := dpkgEntries(content)
+	var wrong []string
+	for _, w := range wanted {
+		got := found[w.Name]
+		switch {
+		case w.Absent && got.installed:
+			wrong = append(wrong, w.Name+" "+got.version+" is installed")
+		case w.Absent, !got.installed && w.Version == "" && provided[w.Name]:
+		case !got.installed:
+			wrong = append(wrong, w.Name+" is not installed")
+		case w.Version != "" && got.version != w.Version:
+			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", w.Name, got.version, w.Version))
+		case w.Hold && !got.held:
+			wrong = append(wrong, w.Name+" is not held back")
+		}
+	}
+	return prove.Mismatch(expected, wrong, prove.Repairs)
+}
+
+// dpkgEntries parses dpkg's status file into packages and the virtual names that installed ones provide.
+func dpkgEntries(content []byte) (map[string]dpkgEntry, map[string]bool) {
+	found, provided := make(map[string]dpkgEntry), make(map[string]bool)
+	for stanza := range bytes.SplitSeq(content, []byte("\n\n")) {
+		var name, provides string
+		var p dpkgEntry
+		for line := range bytes.Lines(stanza) {
+			key, value, ok := bytes.Cut(line, []byte(": "))
+			if !ok || line[0] == ' ' {
+				continue
+			}
+			switch text := string(bytes.TrimSpace(value)); string(key) {
+			case "Package":
+				name = text
+			case "Version":
+				p.version = text
+			case "Provides":
+				provides = text
+			case "Status":
+				p.installed = strings.HasSuffix(text, " ok installed") || strings.HasSuffix(text, " triggers-pending") || strings.HasSuffix(text, " triggers-awaited")
+				p.held = strings.HasPrefix(text, "hold ")
+			}
+		}
+		if old, second := found[name]; name == "" || second && old.installed {
+			continue // a second architecture
+		}
+		found[name] = p
+		if !p.installed {
+			continue
+		}
+		for v := range strings.SplitSeq(provides, ",") {
+			virtual, _, _ := strings.Cut(strings.TrimSpace(v), " ")
+			provided[virtual] = true
+		}
+	}
+	return found, provided
+}

@@ -1,0 +1,58 @@
+package service
+
+import (
+	"context"
+	"slices"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/vitals"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_SERVICES, Covers: []string{"service", "daemon"}, Waits: true, Judge: judge,
+}, {
+	Name: agentv1.Proof_STARTUP, Covers: []string{"startup"}, Waits: true,
+	Wanted: func(s *desired.State) bool {
+		return slices.ContainsFunc(s.Pool.GetServices(), func(u *agentv1.Service) bool { return len(u.WaitFor) > 0 || u.Initialize != nil })
+	},
+	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
+		return p.Resources("startup", "startup")
+	},
+}}
+
+// judge proves that the pool's services are as desired and stay up. Of several failures it reports the gravest.
+func judge(ctx context.Context, p *prove.Round) prove.Verdict {
+	v := p.Resources("services", "service", "daemon")
+	last, err := p.Run()
+	if err != nil {
+		return v
+	}
+	// Finding the cause of a failure may take longer than the other proofs have. The monitor sets its own limit.
+	ctx, monitor := context.WithoutCancel(ctx), p.State.Monitor(p.Host)
+	for _, want := range p.State.Pool.GetServices() {
+		if !vitals.Followed(want) {
+			continue
+		}
+		status, err := monitor.Look(ctx, want.GetName())
+		if err != nil && v.Failure == nil {
+			return prove.Unprovable(v.Expected, prove.FirstLine(err.Error()), "see whether systemd answers on the machine")
+		}
+		resource := "service/" + want.GetName()
+		if status.Failure == nil || status.Unstarted && !reached(last, resource) {
+			continue
+		}
+		// A change that waits for its turn has no failure. It will be excused, and must not take a failure with it.
+		if v.Failure == nil && !prove.Failing(last, "service") || vitals.Graver(status.Failure.Kind, v.Failure.GetKind()) {
+			v = prove.FailedWith(v.Expected, status.Failure.Of(resource))
+		}
+	}
+	return v
+}
+
+// reached reports whether a run has dealt with a resource, instead of predating or deferring it.
+func reached(run *converge.Run, resource string) bool {
+	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool { return o.Resource == resource && !o.Waits() })
+}

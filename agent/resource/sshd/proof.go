@@ -1,0 +1,139 @@
+package sshd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+
+	"github.com/provisionr/provisionr/agent/prove"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_SSH, Patient: true,
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", prove.Both(banner(ctx, p), certified(p))))
+	},
+}}
+
+const (
+	// bannerTimeout bounds the wait for sshd's first line. It starts a process for each connection, which takes more than
+	// a second on a machine that is emulated or busy.
+	bannerTimeout = 5 * time.Second
+	// reloading is the longest time that sshd's port is closed while it re-executes for a reload.
+	reloading = 2 * time.Second
+)
+
+// banner proves that sshd answers on the machine's own address.
+func banner(ctx context.Context, p *prove.Round) prove.Verdict {
+	address, port := p.State.Machine.GetAddress(), sshdPort(p)
+	expected := fmt.Sprintf("sshd answers on %s:%d", address, port)
+	const remedy = "see systemctl status ssh on the machine"
+	began := time.Now()
+	reply, line := p.Connect(ctx, address, port, bannerTimeout)
+	for reply == prove.Refused && time.Since(began) < reloading {
+		select {
+		case <-ctx.Done():
+			return prove.Failed(expected, "nothing listens", remedy)
+		case <-time.After(reloading / 10):
+		}
+		reply, line = p.Connect(ctx, address, port, bannerTimeout)
+	}
+	switch {
+	case reply == prove.Connected && strings.HasPrefix(line, "SSH-2.0-"):
+		return prove.Proven(expected, line)
+	case reply == prove.Connected:
+		return prove.Failed(expected, "something answers that is not sshd", remedy)
+	case reply == prove.Mute:
+		return prove.Failed(expected, fmt.Sprintf("it accepts connections but sends nothing within %s", bannerTimeout), remedy+", and whether the machine is overloaded")
+	case reply == prove.Refused:
+		return prove.Failed(expected, "nothing listens", remedy)
+	default:
+		return prove.Failed(expected, "no answer", remedy)
+	}
+}
+
+// sshdPort returns the port of the manifest's settings, or else the first one in the machine's own configuration, which is preserved.
+func sshdPort(p *prove.Round) uint32 {
+	var config string
+	for keyword, value := range p.State.Pool.GetSsh().GetSettings() {
+		config += keyword + " " + value + "\n"
+	}
+	dropIns, _ := p.Glob("etc/ssh/sshd_config.d/*.conf")
+	for _, name := range append(dropIns, "etc/ssh/sshd_config") {
+		content, _ := p.Host.ReadFile("/" + name) // Without a file, sshd uses the default too.
+		config += string(content) + "\n"
+	}
+	for line := range strings.Lines(config) {
+		if f := strings.Fields(line); len(f) > 1 && strings.EqualFold(f[0], "Port") {
+			if port, err := strconv.ParseUint(f[1], 10, 16); err == nil {
+				return uint32(port)
+			}
+		}
+	}
+	return port
+}
+
+// certified proves that sshd's keys are certified by the cluster, now and for the machine's name.
+func certified(p *prove.Round) prove.Verdict {
+	if !p.State.Pool.GetSsh().GetCertificates() || len(p.State.Machine.GetSshAuthorities()) == 0 {
+		return prove.Nothing
+	}
+	expected := "sshd answers with a certificate of " + p.State.Machine.GetFqdn()
+	const remedy = "the agent renews it while it has a session; see journalctl -u provisionr-agent"
+	content, err := p.Host.ReadFile(dropInPath)
+	if err != nil {
+		return prove.Failed(expected, "sshd names no certificate", prove.Repairs)
+	}
+	var files []string
+	for line := range strings.Lines(string(content)) {
+		if fields := strings.Fields(line); len(fields) == 2 && strings.EqualFold(fields[0], "HostCertificate") {
+			files = append(files, fields[1])
+		}
+	}
+	if len(files) == 0 {
+		return prove.Failed(expected, "sshd names no certificate", remedy)
+	}
+	var wrong []string
+	for _, file := range files {
+		if problem := wrongCertificate(p, file); problem != "" {
+			wrong = append(wrong, path.Base(file)+" "+problem)
+		}
+	}
+	return prove.Mismatch(expected, wrong, remedy)
+}
+
+// wrongCertificate says what is wrong with a -cert.pub file, or returns "".
+func wrongCertificate(p *prove.Round, file string) string {
+	line, err := p.Host.ReadFile(file)
+	if err != nil {
+		return "is missing"
+	}
+	key, _, _, _, _ := ssh.ParseAuthorizedKey(line)
+	c, ok := key.(*ssh.Certificate)
+	if !ok || c.CertType != ssh.HostCert {
+		return "is not a host certificate"
+	}
+	signs := func(line string) bool {
+		authority, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
+		return err == nil && bytes.Equal(authority.Marshal(), c.SignatureKey.Marshal())
+	}
+	switch now, fqdn := uint64(time.Now().Unix()), p.State.Machine.GetFqdn(); {
+	case now >= c.ValidBefore:
+		return "has expired"
+	case now < c.ValidAfter:
+		return "is not valid yet"
+	case !slices.Contains(c.ValidPrincipals, fqdn):
+		return "is not for " + fqdn
+	case !slices.ContainsFunc(p.State.Machine.GetSshAuthorities(), signs) || new(ssh.CertChecker).CheckCert(fqdn, c) != nil:
+		return "is not signed by the cluster"
+	}
+	return ""
+}

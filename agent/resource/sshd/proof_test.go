@@ -1,0 +1,185 @@
+package sshd
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/e2e/support/provetest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const (
+	yes = agentv1.ProofState_PROOF_STATE_PROVEN
+	no  = agentv1.ProofState_PROOF_STATE_FAILED
+)
+
+// A machine that is emulated or busy takes its time to start sshd for a connection.
+func TestSSHBanner(t *testing.T) {
+	for name, c := range map[string]struct {
+		after time.Duration
+		line  string
+		state agentv1.ProofState
+		found string
+		took  time.Duration
+	}{
+		"slow sshd":        {4 * time.Second, "SSH-2.0-OpenSSH_9.2\r\n", yes, "SSH-2.0-OpenSSH_9.2", 4 * time.Second},
+		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", no, "sends nothing within 5s", bannerTimeout},
+		"half a banner":    {0, "SSH-2.0-Open", no, "sends nothing within 5s", bannerTimeout},
+		"another protocol": {3 * time.Second, "220 mail\r\n", no, "not sshd", 3 * time.Second},
+	} {
+		w := provetest.New(t, proofs...)
+		synctest.Test(t, func(t *testing.T) {
+			w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if !strings.HasSuffix(address, ":22") {
+					return w.ConnectTo(ctx, network, address)
+				}
+				here, there := net.Pipe()
+				go func() {
+					defer there.Close()
+					time.Sleep(c.after)
+					if _, err := there.Write([]byte(c.line)); err == nil {
+						_, _ = there.Read(make([]byte, 1)) // until the prover hangs up
+					}
+				}()
+				return here, nil
+			}
+			began := time.Now()
+			proofs := w.Own(t.Context(), provetest.State())
+			took := time.Since(began)
+			for _, p := range proofs {
+				if p.Assumption != "ssh" && p.State != yes {
+					t.Errorf("%s: %v", name, p)
+				}
+				if p.Assumption == "ssh" && (p.State != c.state || !strings.Contains(p.Found, c.found) || took != c.took) {
+					t.Errorf("%s: %v after %s", name, p, took)
+				}
+			}
+			time.Sleep(c.after) // the other side ends
+		})
+	}
+	synctest.Test(t, func(t *testing.T) {
+		w := provetest.New(t, proofs...)
+		here, there := net.Pipe()
+		defer there.Close()
+		w.Dial = func(context.Context, string, string) (net.Conn, error) { return here, nil }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		if w.Own(ctx, provetest.State()); time.Since(began) != time.Second {
+			t.Errorf("it waited %s although it was to end after a second", time.Since(began))
+		}
+	})
+}
+
+// While sshd reads its configuration again nobody listens for a moment.
+func TestSSHReloads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := provetest.New(t, proofs...)
+		began := time.Now()
+		w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if time.Since(began) < reloading/2 {
+				return nil, syscall.ECONNREFUSED
+			}
+			return w.ConnectTo(ctx, network, address)
+		}
+		if v := w.Own(t.Context(), provetest.State())[0]; v.State != yes {
+			t.Errorf("found %s", v.Found)
+		}
+	})
+}
+
+// wireText is a string of RFC 4251 section 5.
+func wireText(parts ...[]byte) []byte {
+	all := bytes.Join(parts, nil)
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(all))), all...)
+}
+
+// certificateLine is a line as ssh-keygen -h -s writes it.
+func certificateLine(t testing.TB, authority ed25519.PrivateKey, typ uint32, after, before time.Time, principals ...string) string {
+	t.Helper()
+	host, _, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []byte
+	for _, p := range principals {
+		names = append(names, wireText([]byte(p))...)
+	}
+	body := bytes.Join([][]byte{
+		wireText([]byte("ssh-ed25519-cert-v01@openssh.com")), wireText([]byte("nonce")), wireText(host), make([]byte, 8), binary.BigEndian.AppendUint32(nil, typ),
+		wireText([]byte("id")), wireText(names), binary.BigEndian.AppendUint64(nil, uint64(after.Unix())), binary.BigEndian.AppendUint64(nil, uint64(before.Unix())),
+		wireText(), wireText(), wireText(), wireText(wireText([]byte("ssh-ed25519")), wireText(authority.Public().(ed25519.PublicKey))),
+	}, nil)
+	body = append(body, wireText(wireText([]byte("ssh-ed25519")), wireText(ed25519.Sign(authority, body)))...)
+	return "ssh-ed25519-cert-v01@openssh.com " + base64.StdEncoding.EncodeToString(body) + " zk-1\n"
+}
+
+func TestCertified(t *testing.T) {
+	_, authority, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, other, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	now, day, fqdn := time.Now(), 24*time.Hour, "zk-1.example.internal"
+	good := certificateLine(t, authority, 2, now.Add(-day), now.Add(day), fqdn, "zk-1")
+	at := strings.Index(good, "AAAA") + 200
+	for name, c := range map[string]struct {
+		line  string
+		state agentv1.ProofState
+		found string
+	}{
+		"good":          {good, yes, ""},
+		"expired":       {certificateLine(t, authority, 2, now.Add(-2*day), now.Add(-day), fqdn), no, "has expired"},
+		"future":        {certificateLine(t, authority, 2, now.Add(day), now.Add(2*day), fqdn), no, "not valid yet"},
+		"other name":    {certificateLine(t, authority, 2, now.Add(-day), now.Add(day), "zk-2.example.internal"), no, "is not for zk-1"},
+		"other signer":  {certificateLine(t, other, 2, now.Add(-day), now.Add(day), fqdn), no, "not signed by the cluster"},
+		"of a user":     {certificateLine(t, authority, 1, now.Add(-day), now.Add(day), fqdn), no, "not a host certificate"},
+		"tampered with": {good[:at] + "A" + strings.ToLower(good[at+1:at+3]) + good[at+3:], no, ""},
+		"cut off":       {good[:len(good)/2], no, "not a host certificate"},
+	} {
+		w, s := provetest.New(t, proofs...), provetest.State()
+		s.Pool.Ssh = &agentv1.Ssh{Certificates: true}
+		s.Machine.SshAuthorities = []string{"ssh-ed25519 " + base64.StdEncoding.EncodeToString(append(wireText([]byte("ssh-ed25519")), wireText(authority.Public().(ed25519.PublicKey))...)) + " cluster"}
+		w.Write(t, "etc/ssh/sshd_config.d/10-provisionr.conf", "PasswordAuthentication no\nHostCertificate /etc/ssh/ssh_host_ed25519_key-cert.pub\n")
+		w.Write(t, "etc/ssh/ssh_host_ed25519_key-cert.pub", c.line)
+		if v := certified(&prove.Round{Prover: w.Prover, State: s}); v.State != c.state || !strings.Contains(v.Found, c.found) {
+			t.Errorf("%s: %v", name, v)
+		}
+	}
+	w, s := provetest.New(t, proofs...), provetest.State()
+	s.Pool.Ssh = &agentv1.Ssh{Certificates: true}
+	s.Machine.SshAuthorities = []string{"ssh-ed25519 AAAA"}
+	if v := certified(&prove.Round{Prover: w.Prover, State: s}); v.State != no {
+		t.Errorf("without a drop-in: %v", v)
+	}
+}
+
+func FuzzCertificate(f *testing.F) {
+	f.Add([]byte("ssh-ed25519-cert-v01@openssh.com AAAAIHNzaC1lZDI1NTE5LWNlcnQtdjAxQG9wZW5zc2guY29t"))
+	_, authority, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add([]byte(certificateLine(f, authority, 2, time.Now(), time.Now(), "a")))
+	w := provetest.New(f)
+	f.Fuzz(func(t *testing.T, line []byte) {
+		w.Write(t, "cert.pub", string(line))
+		if wrongCertificate(&prove.Round{Prover: w.Prover, State: provetest.State()}, "/cert.pub") == "" {
+			t.Error("accepted without an authority")
+		}
+	})
+}
