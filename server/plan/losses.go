@@ -26,7 +26,8 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 		lost.access(was.GetSpec(), is.GetSpec())
 		lost.safeguards(was.GetSpec(), is.GetSpec())
 		lost.software(was.GetSpec(), is.GetSpec())
-		lost.system(was.GetSpec(), is.GetSpec())
+		lost.kernel(was.GetSpec(), is.GetSpec())
+		lost = append(lost, spec.Removals(was.GetSpec(), is.GetSpec())...)
 	case before.GetZone() != nil:
 		lost.zone(snapshot, after, before.GetZone(), object.GetZone())
 	case before.GetVpn() != nil:

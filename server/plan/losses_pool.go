@@ -207,14 +207,8 @@ func (l *listing) software(was, is *provisionrv1.PoolSpec) {
 		}
 	}
 	l.files(was.GetFiles(), is.GetFiles())
-	for _, d := range missing(was.GetDownloads(), is.GetDownloads(), (*provisionrv1.Download).GetPath) {
-		l.add("download %s is removed; the original, if any, is restored", d.GetPath())
-	}
 	for _, name := range newlyAbsent(was.GetPackages(), is.GetPackages(), (*provisionrv1.Package).GetName) {
 		l.add("package %s is removed", name)
-	}
-	for _, r := range missing(was.GetRepositories(), is.GetRepositories(), (*provisionrv1.Repository).GetName) {
-		l.add("repository %s is removed; its packages get no more updates", r.GetName())
 	}
 }
 
@@ -256,14 +250,8 @@ func modeOf(f *provisionrv1.File) uint64 {
 	return mode
 }
 
-// system lists what the machines' operating system loses.
-func (l *listing) system(was, is *provisionrv1.PoolSpec) {
-	for _, f := range missing(was.GetFilesystems(), is.GetFilesystems(), (*provisionrv1.Filesystem).GetPath) {
-		l.add("file system %s is unmounted; its data is kept", f.GetPath())
-	}
-	if was.GetSwap() != nil && is.GetSwap() == nil {
-		l.add("the swap file is removed")
-	}
+// kernel lists the modules and parameters that the machines' kernel loses.
+func (l *listing) kernel(was, is *provisionrv1.PoolSpec) {
 	for _, name := range newlyAbsent(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
 		l.add("module %s is unloaded", name)
 	}
@@ -275,19 +263,4 @@ func (l *listing) system(was, is *provisionrv1.PoolSpec) {
 		}
 	}
 	l.some("kernel parameters return to their original values:", removedKeys(was.GetSysctl(), is.GetSysctl()))
-	for _, address := range missing(was.GetNetworking().GetAddresses(), is.GetNetworking().GetAddresses(), itself) {
-		l.add("address %s is removed", address)
-	}
-	for _, r := range missing(was.GetNetworking().GetRoutes(), is.GetNetworking().GetRoutes(), (*provisionrv1.Route).GetTo) {
-		l.add("the route to %s is removed", r.GetTo())
-	}
-	if was.GetTransparentHugePages() != "" && is.GetTransparentHugePages() == "" {
-		l.add("transparent huge pages return to the image's setting at the next boot")
-	}
-	if was.GetTimezone() != "" && is.GetTimezone() == "" {
-		l.add("time zone %s is removed; the original setting is restored", was.GetTimezone())
-	}
-	if was.GetLocale() != "" && is.GetLocale() == "" {
-		l.add("locale %s is removed; the original setting is restored", was.GetLocale())
-	}
 }
