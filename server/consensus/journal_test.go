@@ -3,9 +3,11 @@ package consensus
 import (
 	"archive/zip"
 	"bytes"
+	"encoding/base64"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -149,7 +151,7 @@ func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
 	}
 }
 
-// releasedEntry returns an entry of the log in testdata/crashed-1c7d63c.zip.
+// releasedEntry returns an entry of the log in testdata/crashed-1c7d63c.txt.
 func releasedEntry(index uint64) *raft.Log {
 	data := bytes.Repeat([]byte{byte(index)}, 1000)
 	return &raft.Log{Index: index, Term: 2, Data: data, Extensions: checksum(data)}
@@ -157,9 +159,13 @@ func releasedEntry(index uint64) *raft.Log {
 
 // The release's log store wrote these files and was not closed. Entries 1 to 3 are in bolt, and 4 to 9 only in the journal.
 func TestLogOfACrashedReleaseOpensWhole(t *testing.T) {
-	files, err := zip.OpenReader("testdata/crashed-1c7d63c.zip")
+	text, err := os.ReadFile("testdata/crashed-1c7d63c.txt")
 	must(t, err)
-	defer files.Close()
+	_, encoded, _ := strings.Cut(string(text), "\n")
+	archive, err := base64.StdEncoding.DecodeString(encoded)
+	must(t, err)
+	files, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
+	must(t, err)
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, files))
 	s, err := openStorage(dir, 0, hclog.NewNullLogger())
