@@ -75,7 +75,7 @@ func usable(objects []*provisionrv1.Object) error {
 		if p := o.GetVpnPeer(); p != nil {
 			p.Address = "10.90.0.200"
 		}
-		tx.Put(state.RowOf(o))
+		tx.Put(spec.Message(o))
 		if p := o.GetPool(); p != nil {
 			name, network := p.GetMetadata().GetName(), p.GetSpec().GetNetwork()
 			if network == "" {
