@@ -15,16 +15,12 @@ import (
 )
 
 // elasticAddresses returns the account's Elastic IP addresses by address.
-func (p *Provider) elasticAddresses(ctx context.Context, wanted ...string) (map[string]types.Address, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) elasticAddresses(ctx context.Context, wanted ...string) (map[string]types.Address, error) {
 	in := &ec2.DescribeAddressesInput{}
 	if len(wanted) > 0 {
 		in.Filters = []types.Filter{filter("public-ip", wanted...)}
 	}
-	out, err := api.ec2.DescribeAddresses(ctx, in)
+	out, err := p.ec2.DescribeAddresses(ctx, in)
 	if err != nil {
 		return nil, p.classify(ctx, "list elastic addresses", err)
 	}
@@ -36,7 +32,7 @@ func (p *Provider) elasticAddresses(ctx context.Context, wanted ...string) (map[
 }
 
 // checkAddresses rejects Elastic IP addresses that the account does not own.
-func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
+func (p *connected) checkAddresses(ctx context.Context, wanted []string) error {
 	if len(wanted) == 0 {
 		return nil
 	}
@@ -53,7 +49,7 @@ func (p *Provider) checkAddresses(ctx context.Context, wanted []string) error {
 }
 
 // associateAddress associates the machine's Elastic IP address once the instance is running. EC2 disassociates it at termination.
-func (p *Provider) associateAddress(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance) error {
+func (p *connected) associateAddress(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) error {
 	wanted, id := r.GetPublicAddress(), awssdk.ToString(made.InstanceId)
 	if wanted == "" {
 		return nil
@@ -75,7 +71,7 @@ func (p *Provider) associateAddress(ctx context.Context, api *apis, r *provision
 		if _, err := p.requireAlive(ctx, r, made); err != nil {
 			return "", err
 		}
-		_, err = api.ec2.AssociateAddress(ctx, &ec2.AssociateAddressInput{
+		_, err = p.ec2.AssociateAddress(ctx, &ec2.AssociateAddressInput{
 			AllocationId: address.AllocationId, InstanceId: made.InstanceId, AllowReassociation: awssdk.Bool(false),
 		})
 		// EC2 returns these codes until the instance is running and visible everywhere.

@@ -27,8 +27,7 @@ const (
 // diskAttacher attaches a slot's kept disks to an instance. Each step depends only on the state in EC2, so a retry resumes an
 // interrupted launch.
 type diskAttacher struct {
-	*Provider
-	api      *apis
+	*connected
 	request  *provisionrv1.LaunchRequest
 	instance types.Instance
 	// disks holds every disk seen in any lookup, so that one missing from a later lookup is not created again.
@@ -38,11 +37,11 @@ type diskAttacher struct {
 }
 
 // attach returns when all kept disks are attached to the instance. The disks argument holds those that existed before the launch.
-func (p *Provider) attach(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, made types.Instance, disks map[uint32]keptDisk) error {
+func (p *connected) attach(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance, disks map[uint32]keptDisk) error {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil
 	}
-	a := &diskAttacher{Provider: p, api: api, request: r, instance: made, disks: disks, grows: map[string]bool{}}
+	a := &diskAttacher{connected: p, request: r, instance: made, disks: disks, grows: map[string]bool{}}
 	return poll(ctx, a.step)
 }
 
@@ -64,7 +63,7 @@ func poll(ctx context.Context, step func(context.Context) (missing string, err e
 }
 
 // requireAlive returns the current state of an instance, or an error with the reason if it was terminated.
-func (p *Provider) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
+func (p *connected) requireAlive(ctx context.Context, r *provisionrv1.LaunchRequest, made types.Instance) (types.Instance, error) {
 	now, err := p.current(ctx, made)
 	if err == nil && !alive(now) {
 		err = provider.Errorf(provider.Unknown, "cannot launch machine %s: its instance %s was terminated%s", r.GetMachineId(), awssdk.ToString(now.InstanceId), reason(now))
@@ -78,7 +77,7 @@ func (a *diskAttacher) step(ctx context.Context) (missing string, err error) {
 		return "", err
 	}
 	id := awssdk.ToString(a.instance.InstanceId)
-	disks, err := a.slotDisks(ctx, a.api, a.request, id)
+	disks, err := a.slotDisks(ctx, a.request, id)
 	if err != nil {
 		return "", err
 	}
@@ -111,7 +110,7 @@ func (a *diskAttacher) create(ctx context.Context, n uint32) error {
 		zone = cmp.Or(awssdk.ToString(a.instance.Placement.AvailabilityZone), zone)
 	}
 	v := dataVolume(r.GetHardware().GetDisks()[n-1])
-	out, err := a.api.ec2.CreateVolume(ctx, &ec2.CreateVolumeInput{
+	out, err := a.ec2.CreateVolume(ctx, &ec2.CreateVolumeInput{
 		ClientToken: awssdk.String(r.GetMachineId() + "-disk-" + strconv.FormatUint(uint64(n), 10)), AvailabilityZone: awssdk.String(zone),
 		Size: v.VolumeSize, VolumeType: v.VolumeType, Iops: v.Iops, Throughput: v.Throughput, Encrypted: v.Encrypted, KmsKeyId: v.KmsKeyId,
 		TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeVolume, Tags: diskTags(r, n)}},
@@ -144,7 +143,7 @@ func (a *diskAttacher) advance(ctx context.Context, d keptDisk) (string, error) 
 	}
 	// A volume attached after the launch is not deleted with its instance ("Preserve data when an instance is terminated", EC2 User
 	// Guide).
-	_, err := a.api.ec2.AttachVolume(ctx, &ec2.AttachVolumeInput{
+	_, err := a.ec2.AttachVolume(ctx, &ec2.AttachVolumeInput{
 		VolumeId: d.VolumeId, InstanceId: a.instance.InstanceId, Device: awssdk.String(deviceName(int(d.number - 1))),
 	})
 	if err != nil && !hasCode(err, "IncorrectState", "VolumeInUse", "InvalidInstanceID.NotFound", "InvalidVolume.NotFound") {
@@ -159,7 +158,7 @@ func (a *diskAttacher) grow(ctx context.Context, d keptDisk, gib int32) (bool, e
 	if grows, asked := a.grows[d.id()]; asked {
 		return grows, nil
 	}
-	_, err := a.api.ec2.ModifyVolume(ctx, &ec2.ModifyVolumeInput{VolumeId: d.VolumeId, Size: awssdk.Int32(gib)})
+	_, err := a.ec2.ModifyVolume(ctx, &ec2.ModifyVolumeInput{VolumeId: d.VolumeId, Size: awssdk.Int32(gib)})
 	if err != nil && !hasCode(err, "IncorrectModificationState", "VolumeModificationRateExceeded") {
 		return false, a.classify(ctx, "grow disk "+d.id(), err)
 	}

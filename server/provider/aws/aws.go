@@ -55,8 +55,8 @@ type Provider struct {
 	// locks serializes changes to security groups, so that two calls do not create the same group.
 	locks provider.Locks
 
-	mu   sync.Mutex
-	apis *apis
+	mu      sync.Mutex
+	clients *connected
 }
 
 var (

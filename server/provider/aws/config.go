@@ -74,8 +74,9 @@ func httpClients(c Config) (map[service]httpClient, error) {
 	return clients, nil
 }
 
-// apis are the clients of the account.
-type apis struct {
+// connected is a Provider with the clients of its account. Every method that calls AWS belongs to it.
+type connected struct {
+	*Provider
 	ec2 *ec2.Client
 	sts *sts.Client
 	ssm *ssm.Client // nil for a foreign EC2 without an SSM endpoint
@@ -84,11 +85,11 @@ type apis struct {
 }
 
 // api returns the clients, creating them on first use. Failures are not cached, so credentials can be fixed without a restart.
-func (p *Provider) api(ctx context.Context) (*apis, error) {
+func (p *Provider) api(ctx context.Context) (*connected, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.apis != nil {
-		return p.apis, nil
+	if p.clients != nil {
+		return p.clients, nil
 	}
 	c, err := p.load(ctx)
 	if err != nil {
@@ -101,7 +102,7 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 	}
 	// The environment may name the endpoint as well (AWS_ENDPOINT_URL), so read it from the client.
 	address := compute().Options().BaseEndpoint
-	all := &apis{foreign: foreign(awssdk.ToString(address))}
+	all := &connected{Provider: p, foreign: foreign(awssdk.ToString(address))}
 	security := func() *sts.Client {
 		return sts.NewFromConfig(c, func(o *sts.Options) {
 			at := serviceSTS
@@ -123,8 +124,8 @@ func (p *Provider) api(ctx context.Context) (*apis, error) {
 	if !all.foreign || parameters.Options().BaseEndpoint != nil {
 		all.ssm = parameters
 	}
-	p.apis = all
-	return p.apis, nil
+	p.clients = all
+	return p.clients, nil
 }
 
 // foreign reports whether an endpoint is outside AWS. An empty endpoint is the region's default.

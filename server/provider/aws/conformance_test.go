@@ -149,7 +149,7 @@ func (c *cloud) loseResponse(_ *testing.T, op providertest.Op) {
 func (c *cloud) run(t *testing.T, cluster string) func(machineID string) string {
 	t.Helper()
 	p := c.provider(t, cluster, nil)
-	image, err := p.findImage(t.Context(), debian(), nil, "amd64")
+	image, err := connect(t, p).findImage(t.Context(), debian(), nil, "amd64")
 	if err != nil {
 		t.Fatal(err)
 	}

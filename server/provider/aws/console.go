@@ -16,7 +16,11 @@ import (
 // Console implements provider.Provider. An instance that has written nothing yet has an empty console. If EC2 terminated the
 // instance or failed to start it, the last line gives the reason.
 func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	found, err := p.describe(ctx, machineID)
+	api, err := p.api(ctx)
+	if err != nil {
+		return "", err
+	}
+	found, err := api.describe(ctx, machineID)
 	if err != nil {
 		return "", err
 	}
@@ -32,7 +36,7 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 	if chosen == nil {
 		return "", provider.Errorf(provider.NotFound, "there is no instance of machine %q", machineID)
 	}
-	text, err := p.output(ctx, machineID, chosen)
+	text, err := api.output(ctx, machineID, chosen)
 	if alive(*chosen) {
 		return text, err
 	}
@@ -44,15 +48,11 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 }
 
 // output returns an instance's console output.
-func (p *Provider) output(ctx context.Context, machineID string, chosen *types.Instance) (string, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return "", err
-	}
+func (p *connected) output(ctx context.Context, machineID string, chosen *types.Instance) (string, error) {
 	// Only Nitro instances support Latest. The others return the output saved at their last state change.
-	out, err := api.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId, Latest: awssdk.Bool(true)})
+	out, err := p.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId, Latest: awssdk.Bool(true)})
 	if hasCode(err, "UnsupportedOperation", "InvalidParameterCombination", "InvalidParameterValue") {
-		out, err = api.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId})
+		out, err = p.ec2.GetConsoleOutput(ctx, &ec2.GetConsoleOutputInput{InstanceId: chosen.InstanceId})
 	}
 	if err != nil {
 		return "", p.classify(ctx, "read the console of machine "+machineID, err)

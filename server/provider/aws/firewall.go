@@ -15,7 +15,11 @@ import (
 // EnsureFirewall implements provider.FirewallGroups. New rules are added before old ones are removed, so that traffic allowed by
 // both is not interrupted.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	n, err := p.findNetwork(ctx, f.Network)
+	api, err := p.api(ctx)
+	if err != nil {
+		return err
+	}
+	n, err := api.findNetwork(ctx, f.Network)
 	if err != nil {
 		return err
 	}
@@ -24,7 +28,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 		return err
 	}
 	defer unlock()
-	all, err := p.allGroups(ctx, n.id)
+	all, err := api.allGroups(ctx, n.id)
 	if err != nil {
 		return err
 	}
@@ -36,7 +40,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 			if pool != f.Pool {
 				labels = nil // that pool's own EnsureFirewall sets its labels
 			}
-			if group, err = p.createGroup(ctx, n, pool, p.groupTags(pool, labels)); err != nil {
+			if group, err = api.createGroup(ctx, n, pool, p.groupTags(pool, labels)); err != nil {
 				return err
 			}
 			groups[pool] = group
@@ -45,47 +49,51 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	}
 	own := groups[f.Pool]
 	for _, group := range append([]types.SecurityGroup{own}, parts...) {
-		if err := p.tagGroup(ctx, group, f.Labels); err != nil {
+		if err := api.tagGroup(ctx, group, f.Labels); err != nil {
 			return err
 		}
 	}
-	if err := p.ensureEgress(ctx, n, own); err != nil {
+	if err := api.ensureEgress(ctx, n, own); err != nil {
 		return err
 	}
 	add, remove, err := changes(f, append([]types.SecurityGroup{own}, parts...), ids)
 	if err != nil {
 		return err
 	}
-	err = p.authorize(ctx, ids[f.Pool], add)
+	err = api.authorize(ctx, ids[f.Pool], add)
 	full := provider.KindOf(err) == provider.QuotaExceeded
 	if err != nil && !full {
 		return err
 	}
 	removed := 0
 	for group, rules := range remove {
-		if err := p.revoke(ctx, group, rules); err != nil {
+		if err := api.revoke(ctx, group, rules); err != nil {
 			return err
 		}
 		removed += len(rules)
 	}
 	if full { // the removals may have made room
-		if parts, err = p.spreadRules(ctx, n, f, own, parts, add); err != nil {
+		if parts, err = api.spreadRules(ctx, n, f, own, parts, add); err != nil {
 			return err
 		}
 	}
 	if len(add)+removed > 0 {
 		p.log.InfoContext(ctx, "security group changed", "pool", f.Pool, "group", ids[f.Pool], "allowed", len(add), "removed", removed)
 	}
-	return p.joinOverflowGroups(ctx, own, parts)
+	return api.joinOverflowGroups(ctx, own, parts)
 }
 
 // PlanFirewall implements provider.FirewallGroups.
 func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
-	n, err := p.findNetwork(ctx, f.Network)
+	api, err := p.api(ctx)
 	if err != nil {
 		return plan, err
 	}
-	all, err := p.allGroups(ctx, n.id)
+	n, err := api.findNetwork(ctx, f.Network)
+	if err != nil {
+		return plan, err
+	}
+	all, err := api.allGroups(ctx, n.id)
 	if err != nil {
 		return plan, err
 	}
@@ -140,7 +148,11 @@ func changes(f provider.Firewall, groups []types.SecurityGroup, ids map[string]s
 
 // Firewalls implements provider.FirewallGroups.
 func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
-	all, err := p.allGroups(ctx, "")
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all, err := api.allGroups(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +171,11 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		return err
 	}
 	defer unlock()
-	all, err := p.allGroups(ctx, "")
+	api, err := p.api(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := api.allGroups(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -167,7 +183,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 		if poolOf(g) != pool {
 			continue
 		}
-		if err := p.deleteGroup(ctx, pool, awssdk.ToString(g.GroupId), all); err != nil {
+		if err := api.deleteGroup(ctx, pool, awssdk.ToString(g.GroupId), all); err != nil {
 			return err
 		}
 	}
@@ -176,11 +192,7 @@ func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
 
 // deleteGroup deletes a group that nothing uses, with the rules of our other groups that name it: EC2 refuses to delete a
 // group that a rule names.
-func (p *Provider) deleteGroup(ctx context.Context, pool, id string, all []types.SecurityGroup) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
+func (p *connected) deleteGroup(ctx context.Context, pool, id string, all []types.SecurityGroup) error {
 	doing := "delete the security group of pool " + pool
 	users, err := p.interfacesOf(ctx, id)
 	if err != nil {
@@ -200,7 +212,7 @@ func (p *Provider) deleteGroup(ctx context.Context, pool, id string, all []types
 			return err
 		}
 	}
-	_, err = api.ec2.DeleteSecurityGroup(ctx, &ec2.DeleteSecurityGroupInput{GroupId: awssdk.String(id)})
+	_, err = p.ec2.DeleteSecurityGroup(ctx, &ec2.DeleteSecurityGroupInput{GroupId: awssdk.String(id)})
 	err = p.classify(ctx, doing, err)
 	if err == nil {
 		p.log.InfoContext(ctx, "security group deleted", "pool", pool, "group", id)
@@ -212,12 +224,8 @@ func (p *Provider) deleteGroup(ctx context.Context, pool, id string, all []types
 }
 
 // interfacesOf returns the network interfaces in a group. The error is not classified.
-func (p *Provider) interfacesOf(ctx context.Context, group string) (users []types.NetworkInterface, err error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
-	pages := ec2.NewDescribeNetworkInterfacesPaginator(api.ec2, &ec2.DescribeNetworkInterfacesInput{
+func (p *connected) interfacesOf(ctx context.Context, group string) (users []types.NetworkInterface, err error) {
+	pages := ec2.NewDescribeNetworkInterfacesPaginator(p.ec2, &ec2.DescribeNetworkInterfacesInput{
 		Filters: []types.Filter{filter("group-id", group)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {

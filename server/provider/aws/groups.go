@@ -15,17 +15,13 @@ import (
 )
 
 // allGroups returns the security groups of the cluster's pools in a network, or in all for "".
-func (p *Provider) allGroups(ctx context.Context, vpc string) ([]types.SecurityGroup, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) allGroups(ctx context.Context, vpc string) ([]types.SecurityGroup, error) {
 	in := &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{p.clusterFilter()}, MaxResults: awssdk.Int32(pageSize)}
 	if vpc != "" {
 		in.Filters = append(in.Filters, filter("vpc-id", vpc))
 	}
 	var all []types.SecurityGroup
-	pages := ec2.NewDescribeSecurityGroupsPaginator(api.ec2, in)
+	pages := ec2.NewDescribeSecurityGroupsPaginator(p.ec2, in)
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -55,7 +51,7 @@ func primaryGroups(all []types.SecurityGroup) map[string]types.SecurityGroup {
 }
 
 // groupsOf returns the ids of a pool's groups; none if it has none yet.
-func (p *Provider) groupsOf(ctx context.Context, vpc, pool string) (ids []string, err error) {
+func (p *connected) groupsOf(ctx context.Context, vpc, pool string) (ids []string, err error) {
 	if pool == "" {
 		return nil, nil
 	}
@@ -70,13 +66,9 @@ func (p *Provider) groupsOf(ctx context.Context, vpc, pool string) (ids []string
 
 // createGroup creates a group that allows all outbound and no inbound traffic. If a stale read missed an existing group of this
 // pool, it returns that group.
-func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags map[string]string) (types.SecurityGroup, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return types.SecurityGroup{}, err
-	}
+func (p *connected) createGroup(ctx context.Context, n network, pool string, tags map[string]string) (types.SecurityGroup, error) {
 	name := tags[tagName]
-	out, err := api.ec2.CreateSecurityGroup(ctx, &ec2.CreateSecurityGroupInput{
+	out, err := p.ec2.CreateSecurityGroup(ctx, &ec2.CreateSecurityGroupInput{
 		GroupName: awssdk.String(name), Description: awssdk.String("Machines of pool " + pool), VpcId: awssdk.String(n.id),
 		TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeSecurityGroup, Tags: tagsOf(tags)}},
 	})
@@ -89,7 +81,7 @@ func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags
 	if !hasCode(err, "InvalidGroup.Duplicate") {
 		return types.SecurityGroup{}, p.classify(ctx, "create security group "+name, err)
 	}
-	found, err := api.ec2.DescribeSecurityGroups(ctx, &ec2.DescribeSecurityGroupsInput{
+	found, err := p.ec2.DescribeSecurityGroups(ctx, &ec2.DescribeSecurityGroupsInput{
 		Filters: []types.Filter{filter("vpc-id", n.id), filter("group-name", escaped(name))},
 	})
 	if err != nil {
@@ -108,7 +100,7 @@ func (p *Provider) createGroup(ctx context.Context, n network, pool string, tags
 }
 
 // tagGroup adds missing labels to a group's tags. It never removes a tag.
-func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labels map[string]string) error {
+func (p *connected) tagGroup(ctx context.Context, group types.SecurityGroup, labels map[string]string) error {
 	missing := usableLabels(labels)
 	maps.DeleteFunc(missing, func(key, value string) bool {
 		return key == tagName || strings.HasPrefix(key, tagPrefix) ||
@@ -117,27 +109,19 @@ func (p *Provider) tagGroup(ctx context.Context, group types.SecurityGroup, labe
 	if len(missing) == 0 {
 		return nil
 	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
 	id := awssdk.ToString(group.GroupId)
-	_, err = api.ec2.CreateTags(ctx, &ec2.CreateTagsInput{Resources: []string{id}, Tags: tagsOf(missing)})
+	_, err := p.ec2.CreateTags(ctx, &ec2.CreateTagsInput{Resources: []string{id}, Tags: tagsOf(missing)})
 	return p.classify(ctx, "tag security group "+id, err)
 }
 
 // extraGroups finds the account's additional security groups for machines, by id, name or tag.
-func (p *Provider) extraGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
+func (p *connected) extraGroups(ctx context.Context, vpc string, names []string) ([]string, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
 	all, err := provider.Cached(ctx, &p.cache, "all groups "+vpc, networkTTL, func() ([]types.SecurityGroup, error) {
-		api, err := p.api(ctx)
-		if err != nil {
-			return nil, err
-		}
 		var all []types.SecurityGroup
-		pages := ec2.NewDescribeSecurityGroupsPaginator(api.ec2, &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{filter("vpc-id", vpc)}, MaxResults: awssdk.Int32(pageSize)})
+		pages := ec2.NewDescribeSecurityGroupsPaginator(p.ec2, &ec2.DescribeSecurityGroupsInput{Filters: []types.Filter{filter("vpc-id", vpc)}, MaxResults: awssdk.Int32(pageSize)})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
 			if err != nil {
@@ -178,17 +162,13 @@ func egress(n network) []rule {
 }
 
 // ensureEgress adds outbound rules that were removed by hand, or are missing because the network got IPv6 later.
-func (p *Provider) ensureEgress(ctx context.Context, n network, group types.SecurityGroup) error {
+func (p *connected) ensureEgress(ctx context.Context, n network, group types.SecurityGroup) error {
 	add, _ := diff(rulesOf(group.IpPermissionsEgress, awssdk.ToString(group.OwnerId)), egress(n))
 	if len(add) == 0 {
 		return nil
 	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
 	return p.changeRules(ctx, "add outbound rules to group "+awssdk.ToString(group.GroupId), add, func(rules []rule) error {
-		_, err := api.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
+		_, err := p.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
 		if p.unimplemented(ctx, err, "security groups keep the server's default outbound rules") {
 			return nil
 		}
@@ -197,13 +177,9 @@ func (p *Provider) ensureEgress(ctx context.Context, n network, group types.Secu
 }
 
 // authorize adds rules to a group, ignoring those that exist already.
-func (p *Provider) authorize(ctx context.Context, group string, rules []rule) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	err = p.changeRules(ctx, "add inbound rules to group "+group, rules, func(rules []rule) error {
-		_, err := api.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
+func (p *connected) authorize(ctx context.Context, group string, rules []rule) error {
+	err := p.changeRules(ctx, "add inbound rules to group "+group, rules, func(rules []rule) error {
+		_, err := p.ec2.AuthorizeSecurityGroupIngress(ctx, &ec2.AuthorizeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
 		return err
 	}, "InvalidPermission.Duplicate")
 	// A new group may not be visible everywhere yet.
@@ -211,13 +187,9 @@ func (p *Provider) authorize(ctx context.Context, group string, rules []rule) er
 }
 
 // revoke removes rules from a group, ignoring a missing rule or group.
-func (p *Provider) revoke(ctx context.Context, group string, rules []rule) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
+func (p *connected) revoke(ctx context.Context, group string, rules []rule) error {
 	return p.changeRules(ctx, "remove rules from group "+group, rules, func(rules []rule) error {
-		_, err := api.ec2.RevokeSecurityGroupIngress(ctx, &ec2.RevokeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
+		_, err := p.ec2.RevokeSecurityGroupIngress(ctx, &ec2.RevokeSecurityGroupIngressInput{GroupId: awssdk.String(group), IpPermissions: permissions(rules)})
 		return err
 	}, "InvalidPermission.NotFound", "InvalidGroup.NotFound")
 }

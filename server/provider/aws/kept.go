@@ -70,13 +70,13 @@ func diskNumber(d keptDisk) uint32 {
 }
 
 // listKept returns the volumes that outlive their machines, those of a slot or all for "".
-func (p *Provider) listKept(ctx context.Context, api *apis, slot string) ([]keptDisk, error) {
+func (p *connected) listKept(ctx context.Context, slot string) ([]keptDisk, error) {
 	filters := []types.Filter{p.clusterFilter(), filter("tag-key", tagKeep)}
 	if slot != "" {
 		filters = append(filters, filter("tag:"+tagSlot, escaped(slot)))
 	}
 	var all []keptDisk
-	pages := ec2.NewDescribeVolumesPaginator(api.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
+	pages := ec2.NewDescribeVolumesPaginator(p.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -119,15 +119,15 @@ func supersede(all []keptDisk) {
 
 // slotDisks returns the machine's existing kept disks by number. instance is the id of its instance, or "" before the launch. A
 // disk attached to another instance is a Held error.
-func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, instance string) (map[uint32]keptDisk, error) {
+func (p *connected) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest, instance string) (map[uint32]keptDisk, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	all, err := p.listKept(ctx, api, r.GetSlot())
+	all, err := p.listKept(ctx, r.GetSlot())
 	if err != nil {
 		return nil, err
 	}
-	if err := p.numberLegacyDisk(ctx, api, r, all); err != nil {
+	if err := p.numberLegacyDisk(ctx, r, all); err != nil {
 		return nil, err
 	}
 	found := map[uint32]keptDisk{}
@@ -161,7 +161,7 @@ func (p *Provider) slotDisks(ctx context.Context, api *apis, r *provisionrv1.Lau
 
 // numberLegacyDisk numbers the single legacy volume of a slot whose machine ended before the volume was tagged. If the assignment is ambiguous
 // an operator must decide, so that an empty disk never takes the place of the data.
-func (p *Provider) numberLegacyDisk(ctx context.Context, api *apis, r *provisionrv1.LaunchRequest, all []keptDisk) error {
+func (p *connected) numberLegacyDisk(ctx context.Context, r *provisionrv1.LaunchRequest, all []keptDisk) error {
 	var left []int
 	for i, d := range all {
 		if d.number != 0 {
@@ -176,7 +176,7 @@ func (p *Provider) numberLegacyDisk(ctx context.Context, api *apis, r *provision
 		return nil
 	case len(left) == 1 && len(r.GetKeptDisks()) == 1:
 		all[left[0]].number = r.GetKeptDisks()[0]
-		return p.tagDiskNumber(ctx, api, all[left[0]])
+		return p.tagDiskNumber(ctx, all[left[0]])
 	}
 	var ids []string
 	for _, i := range left {
@@ -187,8 +187,8 @@ func (p *Provider) numberLegacyDisk(ctx context.Context, api *apis, r *provision
 }
 
 // tagDiskNumber tags a volume with its disk number.
-func (p *Provider) tagDiskNumber(ctx context.Context, api *apis, d keptDisk) error {
-	_, err := api.ec2.CreateTags(ctx, &ec2.CreateTagsInput{
+func (p *connected) tagDiskNumber(ctx context.Context, d keptDisk) error {
+	_, err := p.ec2.CreateTags(ctx, &ec2.CreateTagsInput{
 		Resources: []string{d.id()}, Tags: tagsOf(map[string]string{tagDisk: strconv.FormatUint(uint64(d.number), 10)}),
 	})
 	if err != nil {
@@ -199,17 +199,13 @@ func (p *Provider) tagDiskNumber(ctx context.Context, api *apis, d keptDisk) err
 
 // tagLegacyDisks tags the legacy volumes of instances about to be terminated, while their device names still reveal their numbers. If a
 // slot has two machines, the disks of the surviving one take precedence.
-func (p *Provider) tagLegacyDisks(ctx context.Context, ending []types.Instance) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
+func (p *connected) tagLegacyDisks(ctx context.Context, ending []types.Instance) error {
 	for _, i := range ending {
 		slot := tag(i.Tags, tagSlot)
 		if !alive(i) || slot == "" || !slices.ContainsFunc(i.BlockDeviceMappings, outlives) {
 			continue
 		}
-		all, err := p.listKept(ctx, api, slot)
+		all, err := p.listKept(ctx, slot)
 		if p.unimplemented(ctx, err, noVolumes) {
 			return nil
 		}
@@ -226,7 +222,7 @@ func (p *Provider) tagLegacyDisks(ctx context.Context, ending []types.Instance) 
 			if slices.ContainsFunc(all, other) {
 				continue
 			}
-			if err := p.tagDiskNumber(ctx, api, d); err != nil {
+			if err := p.tagDiskNumber(ctx, d); err != nil {
 				return err
 			}
 		}
@@ -239,7 +235,7 @@ func outlives(m types.InstanceBlockDeviceMapping) bool {
 }
 
 // machinesOf maps instance ids to machine ids. An instance that is not listed or not in this cluster maps to its own id.
-func (p *Provider) machinesOf(ctx context.Context, ids []string) (map[string]string, error) {
+func (p *connected) machinesOf(ctx context.Context, ids []string) (map[string]string, error) {
 	machines := map[string]string{}
 	for some := range slices.Chunk(ids, filterValues) {
 		shown, err := p.describeIDs(ctx, some...)
@@ -264,7 +260,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 	if err != nil {
 		return nil, err
 	}
-	found, err := p.listKept(ctx, api, slot)
+	found, err := api.listKept(ctx, slot)
 	if p.unimplemented(ctx, err, noVolumes) {
 		return nil, nil
 	}
@@ -278,7 +274,7 @@ func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.
 		}
 	}
 	slices.Sort(holders)
-	machines, err := p.machinesOf(ctx, slices.Compact(holders))
+	machines, err := api.machinesOf(ctx, slices.Compact(holders))
 	if err != nil {
 		return nil, err
 	}

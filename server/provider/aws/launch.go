@@ -34,28 +34,28 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	disks, err := p.slotDisks(ctx, api, request, "")
+	disks, err := api.slotDisks(ctx, request, "")
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	made, err := p.run(ctx, api, request, input)
+	made, err := api.run(ctx, request, input)
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	if err := p.attach(ctx, api, request, made, disks); err != nil {
+	if err := api.attach(ctx, request, made, disks); err != nil {
 		return provider.Instance{}, err
 	}
-	if err := p.associateAddress(ctx, api, request, made); err != nil {
+	if err := api.associateAddress(ctx, request, made); err != nil {
 		return provider.Instance{}, err
 	}
 	return p.instanceOf(made, id), nil
 }
 
 // run makes the machine's instance, or finds the one that an earlier call has made.
-func (p *Provider) run(ctx context.Context, api *apis, request *provisionrv1.LaunchRequest, input *ec2.RunInstancesInput) (types.Instance, error) {
+func (p *connected) run(ctx context.Context, request *provisionrv1.LaunchRequest, input *ec2.RunInstancesInput) (types.Instance, error) {
 	id := request.GetMachineId()
 	doing := "launch machine " + id
-	if first := request.GetAttempt() <= 1; !first || api.foreign {
+	if first := request.GetAttempt() <= 1; !first || p.foreign {
 		existing, err := p.describe(ctx, id)
 		if err != nil {
 			return types.Instance{}, err
@@ -68,12 +68,12 @@ func (p *Provider) run(ctx context.Context, api *apis, request *provisionrv1.Lau
 		}
 	}
 	began := time.Now()
-	out, err := api.ec2.RunInstances(ctx, input)
-	if api.foreign && untaggable(err) {
+	out, err := p.ec2.RunInstances(ctx, input)
+	if p.foreign && untaggable(err) {
 		// Nothing was created. Only the instance's tags are essential; the others serve to find leftovers.
 		input.TagSpecifications = input.TagSpecifications[:1]
 		p.warnOnce(ctx, "the server tags instances only: volumes and interfaces that outlive them are not found")
-		out, err = api.ec2.RunInstances(ctx, input)
+		out, err = p.ec2.RunInstances(ctx, input)
 	}
 	if err != nil {
 		return types.Instance{}, p.launchError(ctx, doing, err)
@@ -142,7 +142,7 @@ func replayed(i types.Instance, began time.Time) bool {
 }
 
 // current returns an instance's current state, since a replayed answer may describe it at launch.
-func (p *Provider) current(ctx context.Context, i types.Instance) (types.Instance, error) {
+func (p *connected) current(ctx context.Context, i types.Instance) (types.Instance, error) {
 	now, err := p.describeIDs(ctx, awssdk.ToString(i.InstanceId))
 	switch {
 	case err != nil:

@@ -19,7 +19,11 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 }
 
 func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
-	found, err := p.describe(ctx, "")
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := api.describe(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +49,15 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	}
 	// Recent launches are added after the read, so that launches and terminations during the read are accounted for.
 	all = append(all, p.recent.unseen(seen, time.Now())...)
-	if all, err = p.leftovers(ctx, all); err != nil {
+	if all, err = api.leftovers(ctx, all); err != nil {
 		return nil, err
 	}
-	p.notices.annotate(ctx, p, all, spot)
+	p.notices.annotate(ctx, api, all, spot)
 	return all, nil
 }
 
 // leftovers adds volumes and interfaces of machines without an instance, as stopped instances of their own.
-func (p *Provider) leftovers(ctx context.Context, all []provider.Instance) ([]provider.Instance, error) {
+func (p *connected) leftovers(ctx context.Context, all []provider.Instance) ([]provider.Instance, error) {
 	machines := map[string]bool{}
 	for _, i := range all {
 		machines[i.MachineID] = true
@@ -72,7 +76,7 @@ func (p *Provider) leftovers(ctx context.Context, all []provider.Instance) ([]pr
 }
 
 // describe returns the cluster's instances of a machine, or all for "", terminated ones included.
-func (p *Provider) describe(ctx context.Context, machineID string) ([]types.Instance, error) {
+func (p *connected) describe(ctx context.Context, machineID string) ([]types.Instance, error) {
 	filters := []types.Filter{p.clusterFilter()}
 	if machineID != "" {
 		filters = append(filters, filter("tag:"+tagMachine, escaped(machineID)))
@@ -81,13 +85,9 @@ func (p *Provider) describe(ctx context.Context, machineID string) ([]types.Inst
 	return slices.DeleteFunc(all, func(i types.Instance) bool { return !p.belongs(i.Tags, machineID) }), err
 }
 
-func (p *Provider) describeAll(ctx context.Context, filters ...types.Filter) ([]types.Instance, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) describeAll(ctx context.Context, filters ...types.Filter) ([]types.Instance, error) {
 	var all []types.Instance
-	pages := ec2.NewDescribeInstancesPaginator(api.ec2, &ec2.DescribeInstancesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
+	pages := ec2.NewDescribeInstancesPaginator(p.ec2, &ec2.DescribeInstancesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -102,7 +102,7 @@ func (p *Provider) describeAll(ctx context.Context, filters ...types.Filter) ([]
 
 // describeIDs returns the listed instances with these ids. A missing instance is not proof of absence. It uses a filter, which has
 // the larger rate limit and tolerates unknown ids.
-func (p *Provider) describeIDs(ctx context.Context, ids ...string) ([]types.Instance, error) {
+func (p *connected) describeIDs(ctx context.Context, ids ...string) ([]types.Instance, error) {
 	all, err := p.describeAll(ctx, filter("instance-id", ids...))
 	return slices.DeleteFunc(all, func(i types.Instance) bool { return !slices.Contains(ids, awssdk.ToString(i.InstanceId)) }), err
 }

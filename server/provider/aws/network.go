@@ -40,7 +40,11 @@ type subnet struct {
 
 // EnsureNetwork implements provider.Provider. It makes nothing: the VPC and the subnets must exist.
 func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	found, err := p.findNetwork(ctx, n)
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found, err := api.findNetwork(ctx, n)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +80,7 @@ func checkRange(cidr string, n network) error {
 }
 
 // findNetwork finds the VPC and the subnets that a network object names, or the account's default ones.
-func (p *Provider) findNetwork(ctx context.Context, n *provisionrv1.Network) (network, error) {
+func (p *connected) findNetwork(ctx context.Context, n *provisionrv1.Network) (network, error) {
 	spec := n.GetSpec()
 	key := "network " + spec.GetId() + " " + strings.Join(spec.GetSubnets(), " ")
 	return provider.Cached(ctx, &p.cache, key, networkTTL, func() (network, error) {
@@ -114,11 +118,7 @@ func associated(vpc types.Vpc) []string {
 }
 
 // findVPC finds a VPC by id, Name or another tag; "" is the default one.
-func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return types.Vpc{}, err
-	}
+func (p *connected) findVPC(ctx context.Context, name string) (types.Vpc, error) {
 	in := &ec2.DescribeVpcsInput{}
 	chosen, tagged := strings.CutPrefix(name, byTag)
 	switch {
@@ -132,7 +132,7 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 	default:
 		in.Filters = []types.Filter{filter("tag:"+tagName, escaped(name))}
 	}
-	out, err := api.ec2.DescribeVpcs(ctx, in)
+	out, err := p.ec2.DescribeVpcs(ctx, in)
 	if err != nil {
 		return types.Vpc{}, p.classify(ctx, "find the network", err)
 	}
@@ -150,7 +150,7 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 	case name == "":
 		return types.Vpc{}, provider.Errorf(provider.Invalid, "the account has no default network in region %s: give the id of one", p.config.Spec.GetRegion())
 	}
-	all, err := api.ec2.DescribeVpcs(ctx, &ec2.DescribeVpcsInput{MaxResults: awssdk.Int32(pageSize)}) // one page is enough for a hint
+	all, err := p.ec2.DescribeVpcs(ctx, &ec2.DescribeVpcsInput{MaxResults: awssdk.Int32(pageSize)}) // one page is enough for a hint
 	if err != nil {
 		return types.Vpc{}, p.classify(ctx, "list networks", err)
 	}
@@ -163,12 +163,8 @@ func (p *Provider) findVPC(ctx context.Context, name string) (types.Vpc, error) 
 
 // findSubnets returns the subnets of a VPC that match names by id, Name or tag, in the order of names. Without names it returns
 // all.
-func (p *Provider) findSubnets(ctx context.Context, vpc string, names []string) ([]subnet, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
-	pages := ec2.NewDescribeSubnetsPaginator(api.ec2, &ec2.DescribeSubnetsInput{
+func (p *connected) findSubnets(ctx context.Context, vpc string, names []string) ([]subnet, error) {
+	pages := ec2.NewDescribeSubnetsPaginator(p.ec2, &ec2.DescribeSubnetsInput{
 		Filters: []types.Filter{filter("vpc-id", vpc), filter("state", string(types.SubnetStateAvailable))}, MaxResults: awssdk.Int32(pageSize),
 	})
 	var all []subnet

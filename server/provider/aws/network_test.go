@@ -20,7 +20,7 @@ func TestSubnetOfEachZone(t *testing.T) {
 		"private-a private-b": {},
 		"private-b":           {PublicAddress: true, Ipv6: true},
 	} {
-		places, _, err := p.places(t.Context(), n, placement, 1)
+		places, _, err := connect(t, p).places(t.Context(), n, placement, 1)
 		var ids []string
 		for _, at := range places {
 			ids = append(ids, at.subnet)

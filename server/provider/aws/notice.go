@@ -50,7 +50,7 @@ type notices struct {
 }
 
 // annotate sets the notices of the listed instances, using at most two lookups. spot maps spot request ids to instance ids.
-func (n *notices) annotate(ctx context.Context, p *Provider, all []provider.Instance, spot map[string]string) {
+func (n *notices) annotate(ctx context.Context, p *connected, all []provider.Instance, spot map[string]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var err error
@@ -92,13 +92,9 @@ func (n *notices) annotate(ctx context.Context, p *Provider, all []provider.Inst
 }
 
 // interruptions returns the notices of the cluster's spot requests, by their ids.
-func (p *Provider) interruptions(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) interruptions(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
 	all := map[string]*provisionrv1.Notice{}
-	pages := ec2.NewDescribeSpotInstanceRequestsPaginator(api.ec2, &ec2.DescribeSpotInstanceRequestsInput{
+	pages := ec2.NewDescribeSpotInstanceRequestsPaginator(p.ec2, &ec2.DescribeSpotInstanceRequestsInput{
 		Filters: []types.Filter{p.clusterFilter(), filter("status-code", interruptionCodes()...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {
@@ -121,13 +117,9 @@ func (p *Provider) interruptions(ctx context.Context) (map[string]*provisionrv1.
 }
 
 // scheduledEvents returns the notices of all instances of the account with an event to come: the call cannot filter by tag.
-func (p *Provider) scheduledEvents(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) scheduledEvents(ctx context.Context) (map[string]*provisionrv1.Notice, error) {
 	all := map[string]*provisionrv1.Notice{}
-	pages := ec2.NewDescribeInstanceStatusPaginator(api.ec2, &ec2.DescribeInstanceStatusInput{
+	pages := ec2.NewDescribeInstanceStatusPaginator(p.ec2, &ec2.DescribeInstanceStatusInput{
 		Filters: []types.Filter{filter("event.code", eventCodes()...)}, MaxResults: awssdk.Int32(pageSize),
 	})
 	for pages.HasMorePages() {

@@ -34,7 +34,7 @@ func overflowGroups(all []types.SecurityGroup, pool string) []types.SecurityGrou
 }
 
 // spreadRules adds rules to the primary group and then to overflow groups, which it creates as needed.
-func (p *Provider) spreadRules(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
+func (p *connected) spreadRules(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
 	rest, err := p.fillGroup(ctx, awssdk.ToString(first.GroupId), rules)
 	for i := 0; err == nil && len(rest) > 0; i++ {
 		if i == len(parts) {
@@ -54,7 +54,7 @@ func (p *Provider) spreadRules(ctx context.Context, n network, f provider.Firewa
 }
 
 // fillGroup adds as many rules as fit in a group and returns the rest. It bisects, because the API does not report the quota.
-func (p *Provider) fillGroup(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
+func (p *connected) fillGroup(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -73,13 +73,9 @@ func (p *Provider) fillGroup(ctx context.Context, group string, rules []rule) (r
 }
 
 // joinOverflowGroups adds all machines of a pool to its overflow groups, including machines launched before the groups existed.
-func (p *Provider) joinOverflowGroups(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
+func (p *connected) joinOverflowGroups(ctx context.Context, first types.SecurityGroup, parts []types.SecurityGroup) error {
 	if len(parts) == 0 {
 		return nil
-	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
 	}
 	doing := "find the machines of security group " + awssdk.ToString(first.GroupId)
 	all, err := p.interfacesOf(ctx, awssdk.ToString(first.GroupId))
@@ -100,7 +96,7 @@ func (p *Provider) joinOverflowGroups(ctx context.Context, first types.SecurityG
 		if len(groups) == had {
 			continue
 		}
-		_, err := api.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups})
+		_, err := p.ec2.ModifyNetworkInterfaceAttribute(ctx, &ec2.ModifyNetworkInterfaceAttributeInput{NetworkInterfaceId: n.NetworkInterfaceId, Groups: groups})
 		if err = p.classify(ctx, "add network interface "+awssdk.ToString(n.NetworkInterfaceId)+" to the additional security groups of its pool", err); err != nil && provider.KindOf(err) != provider.NotFound {
 			return err
 		}

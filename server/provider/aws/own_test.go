@@ -68,7 +68,7 @@ func TestWhatIsThereByTag(t *testing.T) {
 	if err != nil || spec.GetCidr() != "10.50.0.0/16" {
 		t.Fatalf("%v, %v", spec, err)
 	}
-	found, err := p.findNetwork(t.Context(), network)
+	found, err := connect(t, p).findNetwork(t.Context(), network)
 	if err != nil {
 		t.Fatal(err)
 	}

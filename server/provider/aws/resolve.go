@@ -36,7 +36,11 @@ type place struct {
 
 // Resolve implements provider.Provider. EC2's API does not report the vCPU quota, so only a launch detects that it is exceeded.
 func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	if err := p.checkRegion(ctx); err != nil {
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := api.checkRegion(ctx); err != nil {
 		return nil, err
 	}
 	hardware, placement := wish.GetHardware(), wish.GetPlacement()
@@ -44,49 +48,47 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err := checkDisks(hardware); err != nil {
 		return nil, err
 	}
-	img, err := p.findImage(ctx, wish.GetOs(), wish.GetImage(), goarch)
+	img, err := api.findImage(ctx, wish.GetOs(), wish.GetImage(), goarch)
 	if err != nil {
 		return nil, provider.InvalidIfMissing(err)
 	}
 	root := max(hardware.GetDiskGib(), hardware.GetRootDisk().GetSizeGib(), img.rootGiB)
-	if api, err := p.api(ctx); err != nil {
-		return nil, err
-	} else if !api.foreign { // foreign servers have different volume limits
+	if !api.foreign { // foreign servers have different volume limits
 		if err := checkVolumes(hardware, root); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.checkAddresses(ctx, placement.GetPublicAddresses()); err != nil {
+	if err := api.checkAddresses(ctx, placement.GetPublicAddresses()); err != nil {
 		return nil, err
 	}
-	unchecked, err := p.checkNames(ctx, placement)
+	unchecked, err := api.checkNames(ctx, placement)
 	if err != nil {
 		return nil, err
 	}
-	machineTypes, why, err := p.findTypes(ctx, hardware, goarch, wish.GetSpot() != nil)
+	machineTypes, why, err := api.findTypes(ctx, hardware, goarch, wish.GetSpot() != nil)
 	if err != nil {
 		return nil, err
 	}
-	network, err := p.findNetwork(ctx, wish.GetNetwork())
+	network, err := api.findNetwork(ctx, wish.GetNetwork())
 	if err != nil {
 		return nil, err
 	}
-	places, warnings, err := p.places(ctx, network, placement, int(wish.GetCount()))
+	places, warnings, err := api.places(ctx, network, placement, int(wish.GetCount()))
 	if err != nil {
 		return nil, err
 	}
-	offered, err := p.offerings(ctx)
+	offered, err := api.offerings(ctx)
 	if err != nil {
 		return nil, err
 	}
-	groups, err := p.groupsOf(ctx, network.id, wish.GetPool())
+	groups, err := api.groupsOf(ctx, network.id, wish.GetPool())
 	if err != nil {
 		return nil, err
 	}
 	base := &provisionrv1.Choice{
 		Image: img.id, ImageName: img.name, RootDevice: img.rootDevice, Network: network.id, Architecture: goarch,
 	}
-	further, err := p.extraGroups(ctx, network.id, placement.GetFirewallGroups())
+	further, err := api.extraGroups(ctx, network.id, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +166,7 @@ func (p *Provider) offeredNowhere(all []machineType, places []place, offered map
 }
 
 // places returns the subnets that the placement allows, in order of preference.
-func (p *Provider) places(ctx context.Context, n network, placement *provisionrv1.Placement, count int) ([]place, []string, error) {
+func (p *connected) places(ctx context.Context, n network, placement *provisionrv1.Placement, count int) ([]place, []string, error) {
 	var known []string
 	subnets := n.subnetsFor(placement)
 	for _, s := range subnets {
@@ -208,7 +210,7 @@ func (p *Provider) places(ctx context.Context, n network, placement *provisionrv
 }
 
 // unknownZone returns the error for a zone that does not exist, or in which the network has no subnet.
-func (p *Provider) unknownZone(ctx context.Context, n network, zone string, known []string) error {
+func (p *connected) unknownZone(ctx context.Context, n network, zone string, known []string) error {
 	offered, err := p.offerings(ctx)
 	if err != nil {
 		return err
@@ -220,11 +222,7 @@ func (p *Provider) unknownZone(ctx context.Context, n network, zone string, know
 }
 
 // checkNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.
-func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) checkNames(ctx context.Context, placement *provisionrv1.Placement) (warnings []string, err error) {
 	warnUnlessInvalid := func(what string, err error) error {
 		if err == nil || provider.KindOf(err) == provider.Invalid || ctx.Err() != nil {
 			return err
@@ -234,7 +232,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 	}
 	if name := placement.GetKeyPair(); name != "" {
 		_, err := provider.Cached(ctx, &p.cache, "key "+name, imageTTL, func() (bool, error) {
-			out, err := api.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
+			out, err := p.ec2.DescribeKeyPairs(ctx, &ec2.DescribeKeyPairsInput{})
 			if p.unimplemented(ctx, err, "key pairs are not checked") {
 				return true, nil
 			}
@@ -256,7 +254,7 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 	}
 	if name := placement.GetGroup(); name != "" {
 		_, err := provider.Cached(ctx, &p.cache, fmt.Sprintf("placement %s %t", name, placement.GetSpread()), imageTTL, func() (bool, error) {
-			out, err := api.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
+			out, err := p.ec2.DescribePlacementGroups(ctx, &ec2.DescribePlacementGroupsInput{})
 			if p.unimplemented(ctx, err, "placement groups are not checked") {
 				return true, nil
 			}
@@ -287,14 +285,10 @@ func (p *Provider) checkNames(ctx context.Context, placement *provisionrv1.Place
 }
 
 // checkRegion checks that the region exists and that the account may use it.
-func (p *Provider) checkRegion(ctx context.Context) error {
+func (p *connected) checkRegion(ctx context.Context) error {
 	region := p.config.Spec.GetRegion()
 	_, err := provider.Cached(ctx, &p.cache, "region", catalogTTL, func() (bool, error) {
-		api, err := p.api(ctx)
-		if err != nil {
-			return false, err
-		}
-		out, err := api.ec2.DescribeRegions(ctx, &ec2.DescribeRegionsInput{AllRegions: awssdk.Bool(true)})
+		out, err := p.ec2.DescribeRegions(ctx, &ec2.DescribeRegionsInput{AllRegions: awssdk.Bool(true)})
 		if p.unimplemented(ctx, err, "the region is not checked") {
 			return true, nil
 		}

@@ -38,7 +38,7 @@ func ec2Architecture(goarch string) types.ArchitectureValues {
 }
 
 // findImage selects an image by id, by parameter, by name and owner, or else by operating system.
-func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSystem, w *provisionrv1.Image, goarch string) (image, error) {
+func (p *connected) findImage(ctx context.Context, os *provisionrv1.OperatingSystem, w *provisionrv1.Image, goarch string) (image, error) {
 	if w.GetFamily() != "" || w.GetUrl() != "" {
 		return image{}, provider.Errorf(provider.Invalid, "provider aws chooses images by id, by name and owner or by parameter, not by family or url")
 	}
@@ -57,15 +57,11 @@ func (p *Provider) findImage(ctx context.Context, os *provisionrv1.OperatingSyst
 }
 
 // defaultImage finds Debian's official image by its public parameter, or else by name.
-func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingSystem, goarch string) (image, error) {
+func (p *connected) defaultImage(ctx context.Context, os *provisionrv1.OperatingSystem, goarch string) (image, error) {
 	if os.GetDistribution() != "debian" {
 		return image{}, provider.Errorf(provider.Invalid, "provider aws has no default image for %s: choose one with spec.image", os.GetDistribution())
 	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return image{}, err
-	}
-	if api.ssm != nil {
+	if p.ssm != nil {
 		found, err := p.imageByParameter(ctx, "/aws/service/debian/release/"+os.GetRelease()+"/latest/"+goarch, goarch)
 		if provider.KindOf(err) != provider.NotFound {
 			return found, err
@@ -73,7 +69,7 @@ func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingS
 	}
 	name := "debian-" + os.GetRelease() + "-" + goarch + "-*"
 	found, err := p.newestImage(ctx, debianOwner, name, goarch)
-	if provider.KindOf(err) == provider.Invalid && api.foreign {
+	if provider.KindOf(err) == provider.Invalid && p.foreign {
 		// Unsafe at AWS, where anybody may publish an image of that name. A foreign server has only its operator's images.
 		p.warnOnce(ctx, "found no image owned by Debian; accepting any owner", "name", name)
 		return p.newestImage(ctx, anyOwner, name, goarch)
@@ -83,15 +79,11 @@ func (p *Provider) defaultImage(ctx context.Context, os *provisionrv1.OperatingS
 
 // imageByParameter reads the id of an image from a public parameter. It returns NotFound if the parameter or the Parameter Store is
 // missing.
-func (p *Provider) imageByParameter(ctx context.Context, name, goarch string) (image, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return image{}, err
-	}
-	if api.ssm == nil {
+func (p *connected) imageByParameter(ctx context.Context, name, goarch string) (image, error) {
+	if p.ssm == nil {
 		return image{}, provider.Errorf(provider.NotFound, "cannot read parameter %s: ec2 is not aws's own, and no endpoint of ssm is configured", name)
 	}
-	out, err := api.ssm.GetParameter(ctx, &ssm.GetParameterInput{Name: awssdk.String(name)})
+	out, err := p.ssm.GetParameter(ctx, &ssm.GetParameterInput{Name: awssdk.String(name)})
 	if p.unimplemented(ctx, err, "there are no parameters") {
 		return image{}, provider.Errorf(provider.NotFound, "cannot read parameter %s: the server at the endpoint of ssm has none", name)
 	}
@@ -104,12 +96,8 @@ func (p *Provider) imageByParameter(ctx context.Context, name, goarch string) (i
 	return p.imageByID(ctx, *out.Parameter.Value, goarch)
 }
 
-func (p *Provider) imageByID(ctx context.Context, id, goarch string) (image, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return image{}, err
-	}
-	out, err := api.ec2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
+func (p *connected) imageByID(ctx context.Context, id, goarch string) (image, error) {
+	out, err := p.ec2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
 	if err != nil && !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Malformed", "InvalidAMIID.Unavailable", "InvalidParameterValue") {
 		return image{}, p.classify(ctx, "find image "+id, err)
 	}
@@ -147,11 +135,7 @@ func imageProblem(i types.Image, goarch string) string {
 const anyOwner = "*"
 
 // newestImage returns the newest image of that name, in which * stands for any characters, and owner.
-func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) (image, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return image{}, err
-	}
+func (p *connected) newestImage(ctx context.Context, owner, name, goarch string) (image, error) {
 	in := &ec2.DescribeImagesInput{
 		Filters: []types.Filter{
 			filter("architecture", string(ec2Architecture(goarch))), filter("root-device-type", string(types.DeviceTypeEbs)),
@@ -172,7 +156,7 @@ func (p *Provider) newestImage(ctx context.Context, owner, name, goarch string) 
 		in.Owners = []string{"self"}
 	}
 	var newest *types.Image
-	pages := ec2.NewDescribeImagesPaginator(api.ec2, in)
+	pages := ec2.NewDescribeImagesPaginator(p.ec2, in)
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {

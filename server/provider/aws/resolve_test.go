@@ -74,7 +74,7 @@ func TestChoices(t *testing.T) {
 func TestImages(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
 	find := func(p *Provider, w *provisionrv1.Image) (string, error) {
-		i, err := p.findImage(t.Context(), debian(), w, "amd64")
+		i, err := connect(t, p).findImage(t.Context(), debian(), w, "amd64")
 		return i.name, err
 	}
 	const newest = "debian-12-amd64-20240717-1811"

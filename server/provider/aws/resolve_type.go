@@ -53,7 +53,7 @@ func (t machineType) price() float64 {
 
 // findTypes returns the types for a wish, in order of preference, and why they were chosen where it names none. Each is offered in the
 // region.
-func (p *Provider) findTypes(ctx context.Context, h *provisionrv1.Hardware, goarch string, spot bool) (chosen []machineType, why string, err error) {
+func (p *connected) findTypes(ctx context.Context, h *provisionrv1.Hardware, goarch string, spot bool) (chosen []machineType, why string, err error) {
 	all, err := p.types(ctx)
 	if err != nil {
 		return nil, "", err
@@ -129,14 +129,10 @@ func cheapestTypes(all []machineType, h *provisionrv1.Hardware, goarch string, s
 }
 
 // types returns all types of the region, by name.
-func (p *Provider) types(ctx context.Context) ([]machineType, error) {
+func (p *connected) types(ctx context.Context) ([]machineType, error) {
 	return provider.Cached(ctx, &p.cache, "types", catalogTTL, func() ([]machineType, error) {
-		api, err := p.api(ctx)
-		if err != nil {
-			return nil, err
-		}
 		var all []machineType
-		pages := ec2.NewDescribeInstanceTypesPaginator(api.ec2, &ec2.DescribeInstanceTypesInput{MaxResults: awssdk.Int32(typePage)})
+		pages := ec2.NewDescribeInstanceTypesPaginator(p.ec2, &ec2.DescribeInstanceTypesInput{MaxResults: awssdk.Int32(typePage)})
 		for pages.HasMorePages() {
 			page, err := pages.NextPage(ctx)
 			if p.unimplemented(ctx, err, "instance types are taken as the pool names them") {
@@ -186,14 +182,10 @@ func emptyOrContains[T comparable](all []T, value T) bool {
 }
 
 // offerings returns the types offered in each zone, or nil if the server does not report them.
-func (p *Provider) offerings(ctx context.Context) (map[string]map[string]bool, error) {
+func (p *connected) offerings(ctx context.Context) (map[string]map[string]bool, error) {
 	return provider.Cached(ctx, &p.cache, "offerings", catalogTTL, func() (map[string]map[string]bool, error) {
-		api, err := p.api(ctx)
-		if err != nil {
-			return nil, err
-		}
 		zones := map[string]map[string]bool{}
-		pages := ec2.NewDescribeInstanceTypeOfferingsPaginator(api.ec2, &ec2.DescribeInstanceTypeOfferingsInput{
+		pages := ec2.NewDescribeInstanceTypeOfferingsPaginator(p.ec2, &ec2.DescribeInstanceTypeOfferingsInput{
 			LocationType: types.LocationTypeAvailabilityZone, MaxResults: awssdk.Int32(pageSize),
 		})
 		for pages.HasMorePages() {

@@ -176,3 +176,13 @@ func listed(t *testing.T, p *Provider) map[string]provider.Instance {
 }
 
 func pointer(s string) *string { return awssdk.String(s) }
+
+// connect returns a provider with its clients.
+func connect(t *testing.T, p *Provider) *connected {
+	t.Helper()
+	api, err := p.api(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return api
+}

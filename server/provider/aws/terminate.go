@@ -19,14 +19,18 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 	if machineID == "" {
 		return provider.Errorf(provider.Invalid, "cannot terminate: no machine is named")
 	}
-	found, err := p.describe(ctx, machineID)
+	api, err := p.api(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := api.describe(ctx, machineID)
 	if err != nil {
 		return err
 	}
 	known := slices.ContainsFunc(found, func(i types.Instance) bool { return awssdk.ToString(i.InstanceId) == providerID })
 	if strings.HasPrefix(providerID, "i-") && !known {
 		// The tag search may be stale, so also look up the id. Check the tags, because the id may belong to another cluster.
-		more, err := p.describeIDs(ctx, providerID)
+		more, err := api.describeIDs(ctx, providerID)
 		if err != nil {
 			return err
 		}
@@ -49,17 +53,21 @@ func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) 
 		}
 	}
 	if len(ids) > 0 {
-		if err := p.tagLegacyDisks(ctx, found); err != nil {
+		if err := api.tagLegacyDisks(ctx, found); err != nil {
 			return err
 		}
-		return p.terminate(ctx, machineID, ids)
+		return api.terminate(ctx, machineID, ids)
 	}
-	return p.deleteLeftovers(ctx, machineID)
+	return api.deleteLeftovers(ctx, machineID)
 }
 
 // Prune implements provider.Provider.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
-	found, err := p.describe(ctx, machineID)
+	api, err := p.api(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := api.describe(ctx, machineID)
 	if err != nil {
 		return err
 	}
@@ -79,16 +87,12 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return p.terminate(ctx, machineID, ids)
+	return api.terminate(ctx, machineID, ids)
 }
 
 // terminate terminates instances that are known to be ours.
-func (p *Provider) terminate(ctx context.Context, machineID string, ids []string) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	_, err = api.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: ids})
+func (p *connected) terminate(ctx context.Context, machineID string, ids []string) error {
+	_, err := p.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: ids})
 	if err != nil {
 		// NotFound means that EC2 does not see one of the ids, and so has terminated none of them.
 		return provider.Reclassify(p.classify(ctx, "terminate machine "+machineID, err), provider.Unknown, provider.NotFound)
@@ -106,17 +110,13 @@ type leftover struct {
 }
 
 // unattached returns the leftovers of a machine, or of all machines for "".
-func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p *connected) unattached(ctx context.Context, machineID string) ([]leftover, error) {
 	filters := []types.Filter{p.clusterFilter(), filter("status", "available")}
 	if machineID != "" {
 		filters = append(filters, filter("tag:"+tagMachine, escaped(machineID)))
 	}
 	var all []leftover
-	volumes := ec2.NewDescribeVolumesPaginator(api.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
+	volumes := ec2.NewDescribeVolumesPaginator(p.ec2, &ec2.DescribeVolumesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for volumes.HasMorePages() {
 		page, err := volumes.NextPage(ctx)
 		if p.unimplemented(ctx, err, noVolumes) {
@@ -131,7 +131,7 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 			}
 		}
 	}
-	interfaces := ec2.NewDescribeNetworkInterfacesPaginator(api.ec2, &ec2.DescribeNetworkInterfacesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
+	interfaces := ec2.NewDescribeNetworkInterfacesPaginator(p.ec2, &ec2.DescribeNetworkInterfacesInput{Filters: filters, MaxResults: awssdk.Int32(pageSize)})
 	for interfaces.HasMorePages() {
 		page, err := interfaces.NextPage(ctx)
 		if p.unimplemented(ctx, err, "network interfaces that outlive their machine are not found") {
@@ -150,20 +150,16 @@ func (p *Provider) unattached(ctx context.Context, machineID string) ([]leftover
 }
 
 // deleteLeftovers deletes a machine's unattached volumes and interfaces, ignoring those that are already gone.
-func (p *Provider) deleteLeftovers(ctx context.Context, machineID string) error {
+func (p *connected) deleteLeftovers(ctx context.Context, machineID string) error {
 	left, err := p.unattached(ctx, machineID)
 	if err != nil || len(left) == 0 {
 		return err
 	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
 	for _, l := range left {
 		if strings.HasPrefix(l.id, "vol-") {
-			_, err = api.ec2.DeleteVolume(ctx, &ec2.DeleteVolumeInput{VolumeId: awssdk.String(l.id)})
+			_, err = p.ec2.DeleteVolume(ctx, &ec2.DeleteVolumeInput{VolumeId: awssdk.String(l.id)})
 		} else {
-			_, err = api.ec2.DeleteNetworkInterface(ctx, &ec2.DeleteNetworkInterfaceInput{NetworkInterfaceId: awssdk.String(l.id)})
+			_, err = p.ec2.DeleteNetworkInterface(ctx, &ec2.DeleteNetworkInterfaceInput{NetworkInterfaceId: awssdk.String(l.id)})
 		}
 		err = p.classify(ctx, "delete "+l.id+" of machine "+machineID, err)
 		if err != nil && provider.KindOf(err) != provider.NotFound {
