@@ -3,14 +3,11 @@
 package accounts
 
 import (
-	"errors"
-	"io/fs"
-	"path/filepath"
+	"bytes"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
@@ -39,13 +36,14 @@ type Group struct {
 	Members []string
 }
 
-// Reader caches the databases until they change. It is safe for concurrent use.
+// Reader parses the databases again only when they change. It is safe for concurrent use.
 type Reader struct {
 	host *host.Host
 
-	mu    sync.Mutex
-	stats [2]syscall.Stat_t
-	last  *DB
+	mu sync.Mutex
+	// last was parsed from passwd and group.
+	last          *DB
+	passwd, group []byte
 }
 
 // NewReader returns a Reader of the machine's databases.
@@ -55,13 +53,6 @@ func NewReader(h *host.Host) *Reader { return &Reader{host: h} }
 func (r *Reader) Load() (*DB, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	stats, err := r.stat()
-	if err != nil {
-		return nil, err
-	}
-	if r.last != nil && unchanged(&stats[0], &r.stats[0]) && unchanged(&stats[1], &r.stats[1]) {
-		return r.last, nil
-	}
 	passwd, err := conffile.ReadOptional(r.host, "/etc/passwd", maxFile)
 	if err != nil {
 		return nil, err
@@ -70,49 +61,10 @@ func (r *Reader) Load() (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A change between stat and read is seen by the next Load, because the stats are the older ones.
-	r.last, r.stats = parse(string(passwd), string(group)), stats
+	if r.last == nil || !bytes.Equal(passwd, r.passwd) || !bytes.Equal(group, r.group) {
+		r.last, r.passwd, r.group = parse(string(passwd), string(group)), passwd, group
+	}
 	return r.last, nil
-}
-
-// stat returns the status of both files, with a zero value for a missing one.
-func (r *Reader) stat() ([2]syscall.Stat_t, error) {
-	var stats [2]syscall.Stat_t
-	// A plain lstat is safe here: /etc belongs to root, and the result only detects changes.
-	plain := true
-	for i, name := range []string{"/etc/passwd", "/etc/group"} {
-		err := syscall.Lstat(filepath.Join(r.host.Root, name), &stats[i])
-		plain = plain && (err == nil && stats[i].Mode&syscall.S_IFMT == syscall.S_IFREG || err == syscall.ENOENT)
-	}
-	if plain {
-		return stats, nil
-	}
-	stats = [2]syscall.Stat_t{}
-	dir, _, err := conffile.Parent(r.host, "/etc/passwd", false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return stats, nil
-	}
-	if err != nil {
-		return stats, err
-	}
-	defer dir.Close()
-	for i, name := range []string{"passwd", "group"} {
-		info, err := dir.Stat(name)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return stats, err
-		}
-		if err == nil {
-			if st, ok := info.Sys().(*syscall.Stat_t); ok {
-				stats[i] = *st
-			}
-		}
-	}
-	return stats, nil
-}
-
-// unchanged compares what changes with every write: the tools of shadow rename a new file into place.
-func unchanged(a, b *syscall.Stat_t) bool {
-	return a.Ino == b.Ino && a.Size == b.Size && a.Mtim == b.Mtim && a.Ctim == b.Ctim
 }
 
 // parse skips invalid lines. The first entry for a name wins, as in getpwnam(3).
