@@ -15,7 +15,7 @@ func (g group) payload() string { return filepath.Join(g.Dir, container.Payload)
 func (g group) aux() string     { return filepath.Join(g.Dir, "aux") }
 
 func (p *Provider) machineCgroup(id string) (group, error) {
-	g, err := cgroup.Of(p.scope, id)
+	g, err := cgroup.Of(p.Scope, id)
 	return group{g}, err
 }
 

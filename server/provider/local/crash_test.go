@@ -38,14 +38,14 @@ func TestCrash(t *testing.T) {
 		Config:      crashSite{s.config.ClusterID, s.config.DataDir},
 		Request:     func(n int) provider.LaunchRequest { return s.request(n) },
 		Open:        func() provider.Provider { return s.open() },
-		Terminating: func(id string) bool { return s.p.machines.CheckBuried(id) != nil },
+		Terminating: func(id string) bool { return s.p.Machines.CheckBuried(id) != nil },
 		Want:        []provider.State{"", provider.Running},
 		Paths: func(id string) []string {
 			group, err := s.p.machineCgroup(id)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return []string{group.Dir, s.p.machines.Path(id), "/sys/class/net/" + s.p.linkName(id)}
+			return []string{group.Dir, s.p.Machines.Path(id), "/sys/class/net/" + s.p.linkName(id)}
 		},
 	})
 }

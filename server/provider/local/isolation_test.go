@@ -102,15 +102,15 @@ func held() bool {
 // assertNothingLeft is called after Cleanup.
 func (s *stage) assertNothingLeft() {
 	s.t.Helper()
-	table := s.p.scope
+	table := s.p.Scope
 	if out, err := exec.Command("nft", "list", "tables").CombinedOutput(); err != nil || strings.Contains(string(out), table) {
 		s.t.Errorf("nft tables: %v\n%s", err, out)
 	}
 	if out, err := exec.Command("ip", "-d", "link").CombinedOutput(); err != nil || strings.Contains(string(out), table) ||
-		strings.Contains(string(out), s.p.networks.Bridge("local")) {
+		strings.Contains(string(out), s.p.Networks.Bridge("local")) {
 		s.t.Errorf("links: %v\n%s", err, out)
 	}
-	group, err := cgroup.Of(s.p.scope, "")
+	group, err := cgroup.Of(s.p.Scope, "")
 	if err != nil {
 		s.t.Error(err)
 	}

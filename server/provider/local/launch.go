@@ -23,7 +23,7 @@ const startTimeout = 30 * time.Second
 
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return p.machines.List(ctx, p.instance)
+	return p.Machines.List(ctx, p.instance)
 }
 
 // Launch implements provider.Provider. It builds the release's root file system when there is none, which takes minutes: see Prepare.
@@ -38,12 +38,12 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return provider.Instance{}, host.Unknown("cannot launch machine: %w", err)
 	}
 	id := request.GetMachineId()
-	lock, err := p.machines.Lock(ctx, id)
+	lock, err := p.Machines.Lock(ctx, id)
 	if err != nil {
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
 	defer lock.Release()
-	if err := p.machines.CheckBuried(id); err != nil {
+	if err := p.Machines.CheckBuried(id); err != nil {
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
 	instance, err := p.instance(id)
@@ -55,20 +55,20 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
 	// Remove the remains of an interrupted launch, whose overlay may hold a partial seed.
-	if err := p.destroy(ctx, id); err != nil {
+	if err := p.Destroy(ctx, id); err != nil {
 		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
 	if err := p.start(ctx, launch, lower, seed); err != nil {
-		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", errors.Join(err, p.destroy(context.WithoutCancel(ctx), id)))
+		return provider.Instance{}, host.Unknown("cannot launch machine "+id+": %w", errors.Join(err, p.Destroy(context.WithoutCancel(ctx), id)))
 	}
-	p.log.InfoContext(ctx, "machine started", "machine", id, "slot", request.GetSlot(), "address", request.GetAddress())
+	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", request.GetSlot(), "address", request.GetAddress())
 	return p.instance(id)
 }
 
 // start creates and boots a new machine.
 func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, lower string, seed map[string][]byte) error {
 	request := launch.Request
-	if err := p.machines.Commit(request); err != nil {
+	if err := p.Machines.Commit(request); err != nil {
 		return err
 	}
 	spec, err := p.spec(request, lower)
@@ -90,8 +90,8 @@ func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (cont
 	return container.Spec{
 		MachineID: id, Hostname: hostname, Lower: lower, Dir: p.machineDir(id), IDBase: host.IDBase(id), Group: group.Dir,
 		Link: container.Link{
-			Bridge: p.networks.Bridge(request.GetNetwork()), Host: p.linkName(id), Inside: "eth0",
-			MAC: host.HardwareAddress(id).String(), Alias: p.scope,
+			Bridge: p.Networks.Bridge(request.GetNetwork()), Host: p.linkName(id), Inside: "eth0",
+			MAC: host.HardwareAddress(id).String(), Alias: p.Scope,
 		},
 	}, err
 }
@@ -133,7 +133,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (release rootfs.Relea
 	if release, err = releaseOf(request.GetOs()); err != nil {
 		return refuse("%w", err)
 	}
-	n, address, err := p.networks.Place(request)
+	n, address, err := p.Networks.Place(request)
 	if err != nil {
 		return refuse("%w", err)
 	}

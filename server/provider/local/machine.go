@@ -28,7 +28,7 @@ func providerID(machine string) string { return "local/" + machine }
 
 // instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
 func (p *Provider) instance(id string) (provider.Instance, error) {
-	request, err := p.machines.Request(id)
+	request, err := p.Machines.Request(id)
 	if err != nil {
 		return provider.Instance{}, err
 	}

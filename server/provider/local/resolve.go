@@ -32,6 +32,3 @@ func releaseOf(os *provisionrv1.OperatingSystem) (rootfs.Release, error) {
 	}
 	return release, nil
 }
-
-// Prune implements provider.Provider: a machine has one directory, so there are no duplicates.
-func (p *Provider) Prune(context.Context, string, string) error { return nil }

@@ -44,7 +44,7 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 // Restart implements provider.Provider: it kills the machine and boots it again. If this server dies in between, the machine is abandoned
 // and Run starts it.
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
-	return p.machines.Restart(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
+	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 		group, err := p.machineCgroup(machineID)
 		if err != nil {
 			return err

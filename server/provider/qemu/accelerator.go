@@ -49,7 +49,7 @@ func (p *Provider) chooseAccelerator(ctx context.Context) (accelerator string, p
 		case wish == kvm:
 			return "", false, errs.New(errs.Unsupported, "no kernel starts with kvm on this host: %w", err).WithHint("leave out the provider's accelerator, to emulate")
 		default:
-			p.log.WarnContext(ctx, "machines are emulated: no kernel starts with kvm", "error", err)
+			p.Log.WarnContext(ctx, "machines are emulated: no kernel starts with kvm", "error", err)
 			p.accelerator = tcg
 		}
 	}

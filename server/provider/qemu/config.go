@@ -3,7 +3,6 @@ package qemu
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -13,9 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
-	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/host/machines"
-	"github.com/provisionr/provisionr/server/provider/host/network"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
@@ -30,15 +27,10 @@ type Config struct {
 
 // Provider runs the virtual machines of one cluster on this host. It is safe for concurrent use, also by several processes.
 type Provider struct {
-	config Config
-	log    *slog.Logger
-	// scope marks this provider's resources on the host.
-	scope    string
-	archive  *archive.Archive
-	machines *machines.Store
-	networks *network.Manager
-	builder  *image.Builder
-	fetcher  *image.Fetcher
+	machines.Host
+	config  Config
+	builder *image.Builder
+	fetcher *image.Fetcher
 
 	// mu guards the accelerator, which is empty until it was chosen.
 	mu          sync.Mutex
@@ -68,15 +60,14 @@ func New(config Config) (*Provider, error) {
 	if err := config.complete(); err != nil {
 		return nil, err
 	}
-	p := &Provider{config: config, log: config.Logger, scope: config.Scope(), archive: archive.Open(config.Archive)}
-	p.builder = &image.Builder{Dir: filepath.Join(config.Archive.CacheDir, "qemu"), Archive: p.archive}
-	p.fetcher = &image.Fetcher{Dir: filepath.Join(config.Archive.CacheDir, "images"), Progress: p.archive.Progress}
+	p := &Provider{config: config}
 	var err error
-	if p.machines, err = machines.Open(config.DataDir); err != nil {
-		return nil, errs.New(errs.Internal, "cannot make data directory: %w", err)
+	if p.Host, err = machines.OpenHost(config.Site, config.Logger, p.linkName); err != nil {
+		return nil, err
 	}
-	p.networks, err = network.Open(network.Config{Cluster: config.ClusterID, Scope: p.scope, Dir: config.DataDir, Logger: p.log})
-	return p, err
+	p.builder = &image.Builder{Dir: filepath.Join(config.Archive.CacheDir, "qemu"), Archive: p.Archive}
+	p.fetcher = &image.Fetcher{Dir: filepath.Join(config.Archive.CacheDir, "images"), Progress: p.Archive.Progress}
+	return p, nil
 }
 
 func (c *Config) complete() error {
@@ -89,16 +80,11 @@ func (c *Config) complete() error {
 	return c.Complete()
 }
 
-// Capabilities implements provider.Provider.
-func (p *Provider) Capabilities() provider.Capabilities { return host.Capabilities() }
-
-// EnsureNetwork implements provider.Provider.
-func (p *Provider) EnsureNetwork(ctx context.Context, object *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	return p.networks.Ensure(ctx, object)
+// Cleanup is [machines.Host.Cleanup]. Cached images and kept disks remain.
+func (p *Provider) Cleanup(ctx context.Context) error {
+	_ = os.Remove(filepath.Join(p.config.DataDir, keptDir)) // fails unless it is empty
+	return p.Host.Cleanup(ctx)
 }
-
-// Prune implements provider.Provider: a machine has one directory, so there are no duplicates.
-func (p *Provider) Prune(context.Context, string, string) error { return nil }
 
 // Prepare returns the path of the default image, building it if needed. A build takes two to three minutes and reports to
 // Archive.Progress. Concurrent calls share one build, even across processes.
@@ -110,38 +96,24 @@ func (p *Provider) Prepare(ctx context.Context) (string, error) {
 // trimInterval is how often Run bounds the consoles' logs.
 const trimInterval = 10 * time.Second
 
-// Run serves the package proxy and NTP on every network's gateway until ctx ends. Networks that it finds in DataDir are recreated
-// first, and machines that existed when the host went down are started again. It bounds the machines' console logs. It also builds
-// the distribution's image when there is none, because a Launch may have less time than that takes.
+// Run serves the networks until ctx ends, and starts machines again that existed when the host went down. It bounds the machines'
+// console logs.
 func (p *Provider) Run(ctx context.Context) error {
-	proxy, err := p.archive.Proxy()
-	if err != nil {
-		return err
-	}
-	var running sync.WaitGroup
-	defer running.Wait()
-	running.Go(func() {
-		if _, err := p.Prepare(ctx); err != nil && ctx.Err() == nil {
-			p.log.ErrorContext(ctx, "cannot build image", "error", err)
-		}
-	})
-	running.Go(func() {
+	revive := func() { p.Machines.Revive(ctx, p.Log, p.abandoned, p.revive) }
+	return p.Serve(ctx, p.Prepare, revive, func() {
 		for provider.Sleep(ctx, trimInterval) == nil {
 			if err := p.trimConsoles(); err != nil {
-				p.log.WarnContext(ctx, "cannot trim the console logs", "error", err)
+				p.Log.WarnContext(ctx, "cannot trim the console logs", "error", err)
 			}
 		}
 	})
-	running.Go(func() { p.machines.Revive(ctx, p.log, p.abandoned, p.revive) })
-	p.networks.Serve(ctx, proxy)
-	return nil
 }
 
 // trimConsoles bounds all machines' console logs.
 func (p *Provider) trimConsoles() error {
-	ids, err := p.machines.IDs()
+	ids, err := p.Machines.IDs()
 	for _, id := range ids {
-		err = errors.Join(err, trim(filepath.Join(p.machines.Path(id), consoleFile)))
+		err = errors.Join(err, trim(filepath.Join(p.Machines.Path(id), consoleFile)))
 	}
 	return err
 }

@@ -20,7 +20,7 @@ const (
 
 // Console implements provider.Provider: the end of what the machine wrote to its serial port, running or not.
 func (p *Provider) Console(_ context.Context, machineID, _ string) (string, error) {
-	dir := p.machines.Path(machineID)
+	dir := p.Machines.Path(machineID)
 	if _, err := os.Stat(dir); !host.ValidID(machineID) || err != nil {
 		return "", provider.Errorf(provider.NotFound, "no machine %q", machineID)
 	}

@@ -35,14 +35,14 @@ func TestCrash(t *testing.T) {
 		Config:      crashSite{s.config.ClusterID, s.config.DataDir},
 		Request:     func(n int) provider.LaunchRequest { return s.request(n) },
 		Open:        func() provider.Provider { return s.open() },
-		Terminating: func(id string) bool { return s.p.machines.CheckBuried(id) != nil },
+		Terminating: func(id string) bool { return s.p.Machines.CheckBuried(id) != nil },
 		Want:        []provider.State{"", provider.Starting, "terminating"},
 		Paths: func(id string) []string {
 			group, err := s.p.group(id)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return []string{group.Dir, s.p.machines.Path(id), "/sys/class/net/" + s.p.linkName(id)}
+			return []string{group.Dir, s.p.Machines.Path(id), "/sys/class/net/" + s.p.linkName(id)}
 		},
 	})
 }
@@ -60,13 +60,13 @@ func TestCleanup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, ok := s.p.networks.Find("vms")
+	n, ok := s.p.Networks.Find("vms")
 	if !ok {
 		t.Fatal("the network is unknown")
 	}
 	if err := errors.Join(
-		group.Create(cgroup.Limits{}), s.p.networks.AddTap(s.p.linkName(machineID(3)), n),
-		os.MkdirAll(s.p.machines.Path(machineID(4)), 0o700), os.MkdirAll(s.p.machines.Path(machineID(5))+".tmp", 0o700),
+		group.Create(cgroup.Limits{}), s.p.Networks.AddTap(s.p.linkName(machineID(3)), n),
+		os.MkdirAll(s.p.Machines.Path(machineID(4)), 0o700), os.MkdirAll(s.p.Machines.Path(machineID(5))+".tmp", 0o700),
 	); err != nil {
 		t.Fatal(err)
 	}

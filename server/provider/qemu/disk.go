@@ -23,7 +23,7 @@ func uuid(id string) string {
 
 // makeDisks creates the root overlay and the data disks, and returns the paths of the data disks. Kept disks must exist already.
 func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) ([]string, error) {
-	dir := p.machines.Path(request.GetMachineId())
+	dir := p.Machines.Path(request.GetMachineId())
 	if err := create(ctx, filepath.Join(dir, rootDisk), max(o.disk, o.image.Size), "-b", o.image.Path, "-F", o.image.Format); err != nil {
 		return nil, err
 	}

@@ -223,12 +223,12 @@ func (s *stand) assertNothingLeft() {
 	s.t.Helper()
 	for _, command := range [][]string{{"nft", "list", "tables"}, {"ip", "-d", "link"}, {"ps", "-eo", "args"}} {
 		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
-		if err != nil || strings.Contains(string(out), s.p.scope) || strings.Contains(string(out), s.config.DataDir) ||
-			strings.Contains(string(out), s.p.networks.Bridge("vms")) {
+		if err != nil || strings.Contains(string(out), s.p.Scope) || strings.Contains(string(out), s.config.DataDir) ||
+			strings.Contains(string(out), s.p.Networks.Bridge("vms")) {
 			s.t.Errorf("%v: %v\n%s", command, err, out)
 		}
 	}
-	group, err := cgroup.Of(s.p.scope, "")
+	group, err := cgroup.Of(s.p.Scope, "")
 	if err != nil {
 		s.t.Error(err)
 	}

@@ -30,17 +30,17 @@ func (p *Provider) keptPath(slot string, number uint32) string {
 
 // lockSlot serializes access to a slot's disks. The dot keeps the lock's name distinct from machine ids.
 func (p *Provider) lockSlot(ctx context.Context, slot string) (*files.Lock, error) {
-	return p.machines.Lock(ctx, slot+".disks")
+	return p.Machines.Lock(ctx, slot+".disks")
 }
 
 // holder is the machine that has a kept disk, or "".
 func (p *Provider) holder(slot string, number uint32) (string, error) {
-	ids, err := p.machines.IDs()
+	ids, err := p.Machines.IDs()
 	if err != nil {
 		return "", err
 	}
 	for _, id := range ids {
-		request, err := p.machines.Request(id)
+		request, err := p.Machines.Request(id)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -29,7 +29,7 @@ const startTimeout = time.Minute
 
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return p.machines.List(ctx, func(id string) (provider.Instance, error) { return p.instance(ctx, id) })
+	return p.Machines.List(ctx, func(id string) (provider.Instance, error) { return p.instance(ctx, id) })
 }
 
 // Launch implements provider.Provider. It builds or downloads the image when it is not there, which takes minutes.
@@ -53,12 +53,12 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 			return fail(err)
 		}
 	}
-	lock, err := p.machines.Lock(ctx, id)
+	lock, err := p.Machines.Lock(ctx, id)
 	if err != nil {
 		return fail(err)
 	}
 	defer lock.Release()
-	if err := p.machines.CheckBuried(id); err != nil {
+	if err := p.Machines.CheckBuried(id); err != nil {
 		return fail(err)
 	}
 	known, err := p.resume(ctx, id)
@@ -73,7 +73,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return fail(err)
 	}
 	// Remove the remains of an interrupted launch. That machine never ran.
-	if err := p.destroy(ctx, id); err != nil {
+	if err := p.Destroy(ctx, id); err != nil {
 		return fail(err)
 	}
 	if err := order.checkMemory(); err != nil {
@@ -94,9 +94,9 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		}
 	}
 	if err := p.start(making, launch, order); err != nil {
-		return fail(errors.Join(err, p.destroy(context.WithoutCancel(ctx), id)))
+		return fail(errors.Join(err, p.Destroy(context.WithoutCancel(ctx), id)))
 	}
-	p.log.InfoContext(ctx, "machine started", "machine", id, "slot", launch.Request.GetSlot(), "address", launch.Request.GetAddress(), "accelerator", order.accelerator)
+	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", launch.Request.GetSlot(), "address", launch.Request.GetAddress(), "accelerator", order.accelerator)
 	instance, err := p.instance(ctx, id)
 	if err != nil {
 		return fail(err)
@@ -106,7 +106,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 
 // resume finishes a launch that was interrupted after the machine was recorded. It reports whether there is a machine.
 func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
-	request, err := p.machines.Request(id)
+	request, err := p.Machines.Request(id)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && request == nil {
 		return false, nil
 	}
@@ -122,7 +122,7 @@ func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
 
 // unpause unpauses a recorded machine and marks it as started. It is idempotent.
 func (p *Provider) unpause(ctx context.Context, id string) error {
-	dir := p.machines.Path(id)
+	dir := p.Machines.Path(id)
 	_, err := queryQMP(ctx, dir, func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("cont", nil) })
 	if err != nil {
 		return err
@@ -139,10 +139,10 @@ func (p *Provider) unpause(ctx context.Context, id string) error {
 // start creates and boots a new machine.
 func (p *Provider) start(ctx context.Context, launch provider.LaunchRequest, o *order) error {
 	id := launch.Request.GetMachineId()
-	if err := p.machines.Commit(launch.Request); err != nil {
+	if err := p.Machines.Commit(launch.Request); err != nil {
 		return err
 	}
-	dir := p.machines.Path(id)
+	dir := p.Machines.Path(id)
 	disks, err := p.makeDisks(ctx, launch.Request, o)
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (p *Provider) boot(ctx context.Context, n network.Network, m machine) error
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(group.Create(cgroup.Limits{}), p.networks.AddTap(m.Link, n)); err != nil {
+	if err := errors.Join(group.Create(cgroup.Limits{}), p.Networks.AddTap(m.Link, n)); err != nil {
 		return err
 	}
 	if err := spawn(ctx, group, m); err != nil {

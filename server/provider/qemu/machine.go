@@ -48,11 +48,11 @@ func (p *Provider) linkName(id string) string {
 
 func (p *Provider) providerID(machine string) string { return p.config.Name + "/" + machine }
 
-func (p *Provider) group(id string) (cgroup.Group, error) { return cgroup.Of(p.scope, id) }
+func (p *Provider) group(id string) (cgroup.Group, error) { return cgroup.Of(p.Scope, id) }
 
 // instance reads the state of a machine from its directory. It returns fs.ErrNotExist if there is no such machine.
 func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, error) {
-	request, err := p.machines.Request(id)
+	request, err := p.Machines.Request(id)
 	if err != nil {
 		return provider.Instance{}, err
 	}
@@ -83,7 +83,7 @@ func (p *Provider) stage(id string) (stage, error) {
 
 // recorded returns a machine's record and launch stage.
 func (p *Provider) recorded(id string) (r record, at stage, err error) {
-	err = files.ReadJSON(filepath.Join(p.machines.Path(id), recordFile), &r)
+	err = files.ReadJSON(filepath.Join(p.Machines.Path(id), recordFile), &r)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, absent, nil
 	}
@@ -115,7 +115,7 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 func (p *Provider) crashed(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status, err := queryQMP(ctx, p.machines.Path(id), (*monitor).status)
+	status, err := queryQMP(ctx, p.Machines.Path(id), (*monitor).status)
 	return err == nil && deadStatus(status)
 }
 

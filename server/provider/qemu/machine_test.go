@@ -40,7 +40,7 @@ func TestLife(t *testing.T) {
 	}
 
 	t.Run("another process has its pid", func(t *testing.T) {
-		path := filepath.Join(s.p.machines.Path(machineID(1)), recordFile)
+		path := filepath.Join(s.p.Machines.Path(machineID(1)), recordFile)
 		other := before
 		other.Process.PID = os.Getpid()
 		if err := files.WriteJSON(path, other); err != nil {
@@ -69,7 +69,7 @@ func TestLife(t *testing.T) {
 
 	t.Run("ended by itself", func(t *testing.T) {
 		s.launch(s.p, s.request(2))
-		_, err := queryQMP(t.Context(), s.p.machines.Path(machineID(2)), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("quit", nil) })
+		_, err := queryQMP(t.Context(), s.p.Machines.Path(machineID(2)), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("quit", nil) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestLife(t *testing.T) {
 		s.launch(s.p, s.request(3))
 		r := s.record(3)
 		r.Started = false
-		if err := files.WriteJSON(filepath.Join(s.p.machines.Path(machineID(3)), recordFile), r); err != nil {
+		if err := files.WriteJSON(filepath.Join(s.p.Machines.Path(machineID(3)), recordFile), r); err != nil {
 			t.Fatal(err)
 		}
 		if state := s.states()[machineID(3)]; state != provider.Starting {
@@ -93,14 +93,14 @@ func TestLife(t *testing.T) {
 
 	t.Run("the host boots", func(t *testing.T) {
 		s.launch(s.p, s.request(4))
-		r, disk := s.record(4), filepath.Join(s.p.machines.Path(machineID(4)), rootDisk)
+		r, disk := s.record(4), filepath.Join(s.p.Machines.Path(machineID(4)), rootDisk)
 		before, err := os.Stat(disk)
 		if err := errors.Join(err, unix.Kill(r.Process.PID, unix.SIGKILL)); err != nil {
 			t.Fatal(err)
 		}
 		s.waitFor(4, provider.Stopped, 30*time.Second)
 		r.Process.Boot = "the one before"
-		if err := files.WriteJSON(filepath.Join(s.p.machines.Path(machineID(4)), recordFile), r); err != nil {
+		if err := files.WriteJSON(filepath.Join(s.p.Machines.Path(machineID(4)), recordFile), r); err != nil {
 			t.Fatal(err)
 		}
 		s.run()
@@ -131,7 +131,7 @@ func TestLife(t *testing.T) {
 func (s *stand) record(n int) record {
 	s.t.Helper()
 	var r record
-	if err := files.ReadJSON(filepath.Join(s.p.machines.Path(machineID(n)), recordFile), &r); err != nil {
+	if err := files.ReadJSON(filepath.Join(s.p.Machines.Path(machineID(n)), recordFile), &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r

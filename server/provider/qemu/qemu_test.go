@@ -152,10 +152,10 @@ func TestQMP(t *testing.T) {
 func TestCrashedDoesNotWait(t *testing.T) {
 	p := &Provider{}
 	var err error
-	if p.machines, err = machines.Open(t.TempDir()); err != nil {
+	if p.Machines, err = machines.Open(t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
-	dir := p.machines.Path("m-1")
+	dir := p.Machines.Path("m-1")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -149,13 +149,13 @@ func memory(h *provisionrv1.Hardware) uint32 { return cmp.Or(h.GetMemoryMib(), d
 
 // running counts the machines of a pool.
 func (p *Provider) running(pool string) (int64, error) {
-	ids, err := p.machines.IDs()
+	ids, err := p.Machines.IDs()
 	if err != nil {
 		return 0, err
 	}
 	var n int64
 	for _, id := range ids {
-		request, err := p.machines.Request(id)
+		request, err := p.Machines.Request(id)
 		if err != nil || request.GetPool() != pool {
 			continue // just removed, or in another pool
 		}
@@ -185,7 +185,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	if err := image.Tools(); err != nil {
 		return nil, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
-	network, address, err := p.networks.Place(request)
+	network, address, err := p.Networks.Place(request)
 	if err != nil {
 		return refuse("%w", err)
 	}

@@ -26,7 +26,7 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 	if at == paused {
 		return p.unpause(ctx, request.GetMachineId())
 	}
-	n, _, err := p.networks.Place(request)
+	n, _, err := p.Networks.Place(request)
 	if err != nil {
 		return err
 	}
@@ -43,8 +43,8 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 
 // Restart implements provider.Provider: it presses the machine's reset button.
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
-	return p.machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
-		_, err := queryQMP(ctx, p.machines.Path(machineID), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("system_reset", nil) })
+	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
+		_, err := queryQMP(ctx, p.Machines.Path(machineID), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("system_reset", nil) })
 		return err
 	})
 }

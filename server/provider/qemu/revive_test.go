@@ -25,7 +25,7 @@ func TestMachineAwaitingRestartIsNotStopped(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	p := &Provider{machines: store}
+	p := &Provider{Host: machines.Host{Machines: store}}
 	if !p.abandoned("m-1") {
 		t.Error("the machine would not be restarted")
 	}

@@ -17,17 +17,16 @@ import (
 // killTimeout bounds the wait for killed processes; only one that is stuck in the kernel takes longer.
 const killTimeout = 20 * time.Second
 
-// Terminate marks a machine as terminated and calls destroy under its lock. It returns provider errors, and succeeds for an absent
-// machine.
-func (s *Store) Terminate(ctx context.Context, id string, destroy func(ctx context.Context, id string) error) error {
+// Terminate implements provider.Provider: it marks the machine as terminated and destroys it under its lock.
+func (h *Host) Terminate(ctx context.Context, id, _ string) error {
 	if !host.ValidID(id) {
 		return nil // there cannot be such a machine
 	}
-	lock, err := s.Lock(ctx, id)
+	lock, err := h.Machines.Lock(ctx, id)
 	if err != nil {
 		return host.Unknown("cannot terminate machine "+id+": %w", err)
 	}
-	if err := errors.Join(s.Bury(id), destroy(ctx, id)); err != nil {
+	if err := errors.Join(h.Machines.Bury(id), h.Destroy(ctx, id)); err != nil {
 		lock.Release()
 		return provider.Errorf(provider.Unknown, "cannot terminate machine %s: %w", id, err)
 	}
@@ -39,8 +38,8 @@ func (s *Store) Terminate(ctx context.Context, id string, destroy func(ctx conte
 
 // Destroy kills a machine's processes and removes its cgroup, link and directory. The directory is removed last, so that the
 // machine stays listed until then. The caller holds the lock.
-func (s *Store) Destroy(ctx context.Context, scope, id, link string) error {
-	group, err := cgroup.Of(scope, id)
+func (h *Host) Destroy(ctx context.Context, id string) error {
+	group, err := cgroup.Of(h.Scope, id)
 	if err != nil {
 		return err
 	}
@@ -49,34 +48,34 @@ func (s *Store) Destroy(ctx context.Context, scope, id, link string) error {
 	if err := group.Destroy(ctx); err != nil {
 		return err
 	}
-	if err := network.RemoveLink(link); err != nil {
+	if err := network.RemoveLink(h.linkName(id)); err != nil {
 		return err
 	}
-	return s.Remove(id)
+	return h.Machines.Remove(id)
 }
 
-// Cleanup removes all machines, the scope's cgroups, the networks and the store's directories. It continues after errors and
-// returns all of them; a later call removes the rest.
-func (s *Store) Cleanup(ctx context.Context, scope string, networks *network.Manager, destroy func(ctx context.Context, id string) error) error {
-	all, err := cgroup.Of(scope, "")
+// Cleanup removes the provider's machines, links, rules, cgroups and DataDir, and restores the host's sysctls. No server may be
+// running. It continues after errors and returns all of them; a later call removes the rest.
+func (h *Host) Cleanup(ctx context.Context) error {
+	all, err := cgroup.Of(h.Scope, "")
 	if err != nil {
 		return err
 	}
 	// A machine may have only a cgroup or only a directory left.
-	ids, err := s.Left(all.Dir)
+	ids, err := h.Machines.Left(all.Dir)
 	if err != nil {
 		return provider.Errorf(provider.Unknown, "cannot clean up: %w", err)
 	}
 	var failed error
 	for _, id := range ids {
-		failed = errors.Join(failed, s.Terminate(ctx, id, destroy))
+		failed = errors.Join(failed, h.Terminate(ctx, id, ""))
 	}
-	failed = errors.Join(failed, all.Destroy(ctx), networks.Remove(ctx))
+	failed = errors.Join(failed, all.Destroy(ctx), h.Networks.Remove(ctx))
 	if failed != nil {
 		return fmt.Errorf("cannot clean up: %w", failed)
 	}
-	failed = s.Close()
+	failed = h.Machines.Close()
 	// This fails if the directory holds other files.
-	_ = os.Remove(filepath.Clean(s.dir))
+	_ = os.Remove(filepath.Clean(h.Machines.dir))
 	return failed
 }
