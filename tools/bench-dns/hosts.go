@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"strings"
+
+	"github.com/miekg/dns"
 )
 
 // zoneSize is how many hosts a zone has: as many as a Zone manifest takes.
@@ -109,7 +111,7 @@ func (n hosts) origins() []string {
 	return append(all, n.reverseZones()...)
 }
 
-// kind of a query. The echo tells them by the first octet of the name: h, a digit, x.
+// kind of a query.
 type kind uint8
 
 const (
@@ -117,9 +119,6 @@ const (
 	pointerOf
 	missing
 )
-
-// typeA, typePTR, typeSOA and typeOPT are record types (RFC 1035, RFC 6891).
-const typeA, typePTR, typeSOA, typeOPT = 1, 12, 6, 41
 
 // query is a packet to send, with the id left to the sender.
 type query struct {
@@ -137,35 +136,18 @@ func (n hosts) queries(count int) []query {
 	for k := range all {
 		i := random.IntN(int(n))
 		q := query{kind: addressOf, host: i}
-		name, qtype := hostName(i), uint16(typeA)
+		name, qtype := hostName(i), dns.TypeA
 		switch r := random.IntN(10); {
 		case r == 9:
 			q.kind, name = missing, "x"+name[1:]
 		case r >= 7:
-			q.kind, name, qtype = pointerOf, reverse(address(i)), typePTR
+			q.kind, name, qtype = pointerOf, reverse(address(i)), dns.TypePTR
 		}
 		begin := len(arena)
-		arena = appendQuery(arena, name, qtype)
+		packet, _ := new(dns.Msg).SetQuestion(name+".", qtype).SetEdns0(1232, false).Pack() // The names are valid.
+		arena = append(arena, packet...)
 		q.packet = arena[begin:len(arena):len(arena)]
 		all[k] = q
 	}
 	return all
-}
-
-// appendQuery appends a query with EDNS (RFC 6891) of 1,232 octets and no options.
-func appendQuery(b []byte, name string, qtype uint16) []byte {
-	b = append(b, 0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1)
-	b = appendName(b, name)
-	b = binary.BigEndian.AppendUint16(b, qtype)
-	b = append(b, 0, 1)
-	b = append(b, 0, 0, typeOPT)
-	b = binary.BigEndian.AppendUint16(b, 1232)
-	return append(b, 0, 0, 0, 0, 0, 0)
-}
-
-func appendName(b []byte, name string) []byte {
-	for label := range strings.SplitSeq(name, ".") {
-		b = append(append(b, byte(len(label))), label...)
-	}
-	return append(b, 0)
 }
