@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -19,14 +21,14 @@ type part struct {
 
 // renderApt renders a repository's source without the parts that other sources cover. It reuses the key of the first source for the same
 // archive and suite, because apt rejects all sources if the keys differ.
-func (r *sources) renderApt(w *wanted, others []aptSource) {
+func (r *sources) renderApt(w *wanted, others []aptsources.Entry) {
 	var parts []part
 	whole := true
 	for _, uri := range w.repo.Uris {
 		for _, suite := range w.repo.Suites {
 			p := part{uri, suite, w.repo.Components, " " + w.key.Path}
 			if first := r.first(others, uri, suite); first != nil {
-				p.signedBy, w.beside = first.signedBy, first.path
+				p.signedBy, w.beside = first.SignedBy, first.Path
 				r.shareKey(w, first)
 			}
 			p.components = missing(w.repo, &p, others)
@@ -55,9 +57,9 @@ func (r *sources) renderApt(w *wanted, others []aptSource) {
 }
 
 // first returns the first source that reads an archive's suite, directly or through a mirror, or nil.
-func (r *sources) first(others []aptSource, uri, suite string) *aptSource {
+func (r *sources) first(others []aptsources.Entry, uri, suite string) *aptsources.Entry {
 	mirror := r.mirrors.rewrite(uri)
-	at := slices.IndexFunc(others, func(o aptSource) bool { return o.has(uri, suite) || o.has(mirror, suite) })
+	at := slices.IndexFunc(others, func(o aptsources.Entry) bool { return o.Has(uri, suite) || o.Has(mirror, suite) })
 	if at < 0 {
 		return nil
 	}
@@ -65,8 +67,8 @@ func (r *sources) first(others []aptSource, uri, suite string) *aptSource {
 }
 
 // shareKey makes w depend on the key file of another repository with the same archive. Different keys are an error.
-func (r *sources) shareKey(w *wanted, first *aptSource) {
-	at := slices.IndexFunc(r.wanted, func(o *wanted) bool { return o.source.Path == first.path })
+func (r *sources) shareKey(w *wanted, first *aptsources.Entry) {
+	at := slices.IndexFunc(r.wanted, func(o *wanted) bool { return o.source.Path == first.Path })
 	if at < 0 {
 		return
 	}
@@ -81,17 +83,39 @@ func (r *sources) shareKey(w *wanted, first *aptSource) {
 }
 
 // missing returns the components that no other source reads.
-func missing(repo *agentv1.Repository, p *part, others []aptSource) []string {
+func missing(repo *agentv1.Repository, p *part, others []aptsources.Entry) []string {
 	return slices.DeleteFunc(slices.Clone(repo.Components), func(component string) bool {
-		return slices.ContainsFunc(others, func(o aptSource) bool {
-			return !o.partial && o.has(p.uri, p.suite) && slices.Contains(o.components, component)
+		return slices.ContainsFunc(others, func(o aptsources.Entry) bool {
+			return o.Whole() && o.Has(p.uri, p.suite) && slices.Contains(o.Components, component)
 		})
 	})
 }
 
 // covered reports whether other sources read a whole suite.
-func covered(p *part, others []aptSource) bool {
-	return slices.ContainsFunc(others, func(o aptSource) bool { return !o.partial && o.has(p.uri, p.suite) })
+func covered(p *part, others []aptsources.Entry) bool {
+	return slices.ContainsFunc(others, func(o aptsources.Entry) bool { return o.Whole() && o.Has(p.uri, p.suite) })
+}
+
+// foreignSources returns the sources that are not ours.
+func (r *sources) foreignSources() ([]aptsources.Entry, error) {
+	paths, err := (&mirrors{host: r.host, layout: r.layout}).files()
+	if err != nil {
+		return nil, err
+	}
+	var all []aptsources.Entry
+	for _, path := range paths {
+		if !strings.HasPrefix(path, "/etc/apt/sources.list") {
+			continue // a list of mirrors
+		}
+		content, err := conffile.ReadOptional(r.host, path, maxFile)
+		if err != nil {
+			return nil, err
+		}
+		if !strings.HasPrefix(string(content), header) {
+			all = append(all, aptsources.Parse(path, string(content))...)
+		}
+	}
+	return all, nil
 }
 
 // stanza renders a deb822 entry of sources.list(5).

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
+	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -192,7 +193,7 @@ func (r *sources) refresh() error {
 // renderWanted renders the files of the repositories whose keys are known.
 func (r *sources) renderWanted() error {
 	r.wanted = nil
-	var others []aptSource
+	var others []aptsources.Entry
 	if len(r.repos) > 0 && r.layout.name == aptLayout.name {
 		var err error
 		if others, err = r.foreignSources(); err != nil {
@@ -211,7 +212,7 @@ func (r *sources) renderWanted() error {
 		w.source.Path = r.layout.sources + "/" + repo.Name + r.layout.ending
 		if r.layout.name == aptLayout.name {
 			r.renderApt(w, others)
-			others = append(others, aptSource{path: w.source.Path, uris: repo.Uris, suites: repo.Suites, components: repo.Components, signedBy: " " + w.key.Path})
+			others = append(others, aptsources.Entry{Path: w.source.Path, URIs: repo.Uris, Suites: repo.Suites, Components: repo.Components, SignedBy: " " + w.key.Path})
 		} else {
 			// Require signed metadata, unless an earlier trial found this repository to have none.
 			w.source.Content = renderDnf(repo, w.key.Path, false)

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -133,7 +134,7 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	there := append(others, parseSources(w.source.Path, string(source))...)
+	there := append(others, aptsources.Parse(w.source.Path, string(source))...)
 	for _, uri := range w.repo.Uris {
 		for _, suite := range w.repo.Suites {
 			p := part{uri: uri, suite: suite}

@@ -1,7 +1,6 @@
 package rootfs
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/aptsources"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -42,10 +42,8 @@ func ReadSources(apt fs.FS) ([]Source, error) {
 			continue
 		case err != nil:
 			return nil, fmt.Errorf("cannot read apt sources: %w", err)
-		case strings.HasSuffix(name, ".list"):
-			sources = append(sources, parseList(string(data))...)
-		case strings.HasSuffix(name, ".sources"):
-			sources = append(sources, parseDeb822(string(data))...)
+		case strings.HasSuffix(name, ".list"), strings.HasSuffix(name, ".sources"):
+			sources = append(sources, parse(name, string(data))...)
 		}
 	}
 	return slices.DeleteFunc(sources, func(s Source) bool {
@@ -110,69 +108,19 @@ func keep(have, wanted []string) []string {
 	return slices.DeleteFunc(slices.Clone(have), func(s string) bool { return !slices.Contains(wanted, s) })
 }
 
-// parseList reads the one-line format: deb [options] URI suite component...
-func parseList(text string) []Source {
+// parse returns the sources of binary packages in a file, except those that name another key than Debian's.
+func parse(name, text string) []Source {
 	var sources []Source
-	for line := range strings.Lines(text) {
-		line, _, _ = strings.Cut(line, "#")
-		rest, ok := strings.CutPrefix(strings.TrimSpace(line), "deb ")
-		if !ok {
+	for _, e := range aptsources.Parse(name, text) {
+		if e.SourceOnly || e.SignedBy != "" && !strings.Contains(e.SignedBy, archiveKeyring) {
 			continue
 		}
-		options := ""
-		if rest = strings.TrimSpace(rest); strings.HasPrefix(rest, "[") {
-			options, rest, _ = strings.Cut(rest[1:], "]")
-		}
-		fields := strings.Fields(rest)
-		if len(fields) < 3 || foreignKey(options) {
-			continue
-		}
-		if u, err := url.Parse(fields[0]); err == nil {
-			sources = append(sources, Source{URL: u, Suites: fields[1:2], Components: fields[2:]})
-		}
-	}
-	return sources
-}
-
-// foreignKey reports whether options of the one-line format name another key than Debian's.
-func foreignKey(options string) bool {
-	_, after, found := strings.Cut(strings.ToLower(options), "signed-by=")
-	return found && !strings.Contains(after, archiveKeyring)
-}
-
-// parseDeb822 reads the stanza format.
-func parseDeb822(text string) []Source {
-	var sources []Source
-	stanza, field := map[string]string{}, ""
-	end := func() {
-		s := stanza
-		stanza, field = map[string]string{}, ""
-		key, signed := s["signed-by"]
-		if !slices.Contains(strings.Fields(s["types"]), "deb") || strings.TrimSpace(s["enabled"]) == "no" ||
-			(signed && !strings.Contains(key, archiveKeyring)) {
-			return
-		}
-		for uri := range strings.FieldsSeq(s["uris"]) {
+		for _, uri := range e.URIs {
 			if u, err := url.Parse(uri); err == nil {
-				sources = append(sources, Source{URL: u, Suites: strings.Fields(s["suites"]), Components: strings.Fields(s["components"])})
+				sources = append(sources, Source{URL: u, Suites: e.Suites, Components: e.Components})
 			}
 		}
 	}
-	for scanner := bufio.NewScanner(strings.NewReader(text)); scanner.Scan(); {
-		line := scanner.Text()
-		switch {
-		case strings.HasPrefix(line, "#"):
-		case strings.TrimSpace(line) == "":
-			end()
-		case line[0] == ' ' || line[0] == '\t':
-			stanza[field] += " " + strings.TrimSpace(line)
-		default:
-			name, value, _ := strings.Cut(line, ":")
-			field = strings.ToLower(strings.TrimSpace(name))
-			stanza[field] = strings.TrimSpace(value)
-		}
-	}
-	end()
 	return sources
 }
 

@@ -1,55 +1,35 @@
-package repo
+// Package aptsources reads apt's sources in both formats of sources.list(5). It is pure, and accepts any text.
+package aptsources
 
 import (
 	"slices"
 	"strings"
-
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// aptSource is an entry of sources.list(5).
-type aptSource struct {
-	// path is the file.
-	path                     string
-	uris, suites, components []string
-	// signedBy is the raw deb822 value of Signed-By, including line breaks. Empty means any trusted key.
-	signedBy string
-	// partial means that the entry covers only source packages, or only some architectures or indexes.
-	partial bool
+// Entry is an entry of sources.list(5).
+type Entry struct {
+	// Path is the file.
+	Path                     string
+	URIs, Suites, Components []string
+	// SignedBy is the raw deb822 value of Signed-By, including line breaks. Empty means any trusted key.
+	SignedBy string
+	// SourceOnly means that the entry has no binary packages, and Restricted that it covers only some architectures or indexes.
+	SourceOnly, Restricted bool
 }
 
-// has reports whether an archive's suite is read. apt compares URIs literally, ignoring a trailing slash.
-func (s *aptSource) has(uri, suite string) bool {
-	return slices.Contains(s.suites, suite) && slices.ContainsFunc(s.uris, func(u string) bool {
+// Whole reports whether the entry has all binary packages of its components.
+func (s *Entry) Whole() bool { return !s.SourceOnly && !s.Restricted }
+
+// Has reports whether an archive's suite is read. apt compares URIs literally, ignoring a trailing slash.
+func (s *Entry) Has(uri, suite string) bool {
+	return slices.Contains(s.Suites, suite) && slices.ContainsFunc(s.URIs, func(u string) bool {
 		return strings.TrimRight(u, "/") == strings.TrimRight(uri, "/")
 	})
 }
 
-// foreignSources returns the sources that are not ours.
-func (r *sources) foreignSources() ([]aptSource, error) {
-	paths, err := (&mirrors{host: r.host, layout: r.layout}).files()
-	if err != nil {
-		return nil, err
-	}
-	var all []aptSource
-	for _, path := range paths {
-		if !strings.HasPrefix(path, "/etc/apt/sources.list") {
-			continue // a list of mirrors
-		}
-		content, err := conffile.ReadOptional(r.host, path, maxFile)
-		if err != nil {
-			return nil, err
-		}
-		if !strings.HasPrefix(string(content), header) {
-			all = append(all, parseSources(path, string(content))...)
-		}
-	}
-	return all, nil
-}
-
-// parseSources reads both formats of sources. Invalid entries are left for apt to report.
-func parseSources(path, text string) []aptSource {
-	var all []aptSource
+// Parse returns the enabled entries of a file, whose name decides the format. Invalid entries are left for apt to report.
+func Parse(path, text string) []Entry {
+	var all []Entry
 	if strings.HasSuffix(path, ".sources") {
 		for _, fields := range parseStanzas(text) {
 			if slices.Contains([]string{"no", "false", "without", "off", "disable"}, strings.ToLower(strings.TrimSpace(fields["enabled"]))) {
@@ -57,9 +37,9 @@ func parseSources(path, text string) []aptSource {
 			}
 			_, archs := fields["architectures"]
 			_, targets := fields["targets"]
-			all = append(all, aptSource{
+			all = append(all, Entry{
 				path, strings.Fields(fields["uris"]), strings.Fields(fields["suites"]), strings.Fields(fields["components"]),
-				strings.TrimRight(fields["signed-by"], " \t\n"), archs || targets || !slices.Contains(strings.Fields(fields["types"]), "deb"),
+				strings.TrimRight(fields["signed-by"], " \t\n"), !slices.Contains(strings.Fields(fields["types"]), "deb"), archs || targets,
 			})
 		}
 		return all
@@ -70,20 +50,20 @@ func parseSources(path, text string) []aptSource {
 		if kind != "deb" && kind != "deb-src" {
 			continue
 		}
-		s := aptSource{path: path, partial: kind != "deb"}
+		s := Entry{Path: path, SourceOnly: kind != "deb"}
 		if options, after, ok := strings.Cut(strings.TrimSpace(rest), "]"); ok && strings.HasPrefix(options, "[") {
 			rest = after
 			for option := range strings.FieldsSeq(options[1:]) {
 				switch key, value, _ := strings.Cut(option, "="); strings.TrimRight(strings.ToLower(key), "+-") {
 				case "signed-by":
-					s.signedBy = " " + value
+					s.SignedBy = " " + value
 				case "arch", "target":
-					s.partial = true
+					s.Restricted = true
 				}
 			}
 		}
 		if f := strings.Fields(rest); len(f) >= 2 {
-			s.uris, s.suites, s.components = f[:1], f[1:2], f[2:]
+			s.URIs, s.Suites, s.Components = f[:1], f[1:2], f[2:]
 			all = append(all, s)
 		}
 	}
