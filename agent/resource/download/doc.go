@@ -16,5 +16,5 @@
 // first bytes: zip, or tar that is plain or compressed with gzip, xz or zstd (the last two need those programs).
 //
 // The agent records the size, times and hash of every file it installs. Check compares attributes every time and content at
-// most every [conffile.FullEvery], less often for large downloads.
+// most every ten minutes, less often for large downloads.
 package download

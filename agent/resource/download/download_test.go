@@ -17,7 +17,6 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -131,7 +130,7 @@ func TestFile(t *testing.T) {
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
 		t.Errorf("too early: %q, %v", diff.Text, err)
 	}
-	d.seen.at = time.Now().Add(-3 * conffile.FullEvery)
+	d.seen.at = time.Now().Add(-3 * fullEvery)
 	settle(t, d)
 }
 

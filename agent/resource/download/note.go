@@ -26,7 +26,9 @@ const (
 	maxNote  = 64 << 20
 	// maxNamed bounds how many files a diff names.
 	maxNamed = 5
-	// Every slowBytes of a download add conffile.FullEvery to the interval between content comparisons.
+	// fullEvery is how long a file counts as unchanged by its size and times alone.
+	fullEvery = 10 * time.Minute
+	// Every slowBytes of a download add fullEvery to the interval between content comparisons.
 	slowBytes = 256 << 20
 )
 
@@ -227,7 +229,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	for _, e := range entries {
 		size += e.Size
 	}
-	full := n == nil || time.Since(d.seen.at) >= conffile.FullEvery*time.Duration(1+size/slowBytes)
+	full := n == nil || time.Since(d.seen.at) >= fullEvery*time.Duration(1+size/slowBytes)
 	if !d.want.Extract {
 		if full || len(n.Entries) != 1 || n.Entries[0].Size != top.Size || n.Entries[0].Time != top.Time || n.Sha256 != d.digest().Hex() {
 			full = true

@@ -154,7 +154,7 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 	case f.spec.GetLink() != "":
 		text, err = conffile.CheckLink(f.host, f.want.Path, f.spec.GetLink(), f.want.Owner)
 	default:
-		text, err = conffile.Check(f.host, &f.want, &conffile.Seen{})
+		text, err = conffile.Check(f.host, &f.want)
 	}
 	return converge.Diff{Text: text}, err
 }

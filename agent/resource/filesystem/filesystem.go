@@ -129,7 +129,7 @@ func (f *filesystem) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{Text: "+" + f.kind + " with label " + f.label + " on /dev/" + p.device + "\nis not mounted"}, nil
 	}
 	file := f.unitFile(p.uuid)
-	text, err := conffile.Check(f.host, &file, &conffile.Seen{})
+	text, err := conffile.Check(f.host, &file)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -164,7 +164,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 		return err
 	}
 	file := f.unitFile(p.uuid)
-	before, err := conffile.Check(f.host, &file, &conffile.Seen{})
+	before, err := conffile.Check(f.host, &file)
 	if err != nil {
 		return err
 	}

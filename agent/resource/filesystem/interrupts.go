@@ -16,7 +16,7 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 	}
 	if !p.make {
 		file := f.unitFile(p.uuid)
-		if changes, err := conffile.Check(f.host, &file, &conffile.Seen{}); err != nil || changes == "" {
+		if changes, err := conffile.Check(f.host, &file); err != nil || changes == "" {
 			return "", err
 		}
 	}

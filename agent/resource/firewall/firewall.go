@@ -59,7 +59,6 @@ type firewall struct {
 	exits  exits
 	policy string
 	files  []conffile.File
-	seen   []conffile.Seen
 	// kernel returns our table, nil if there is none.
 	kernel func() (*loaded, error)
 }
@@ -107,7 +106,6 @@ func (f *firewall) render() error {
 		{Path: rulesPath, Content: []byte(text), Mode: 0o600, Absent: !f.enabled},
 		{Path: unitPath, Content: []byte(bootUnit), Absent: !f.enabled},
 	}
-	f.seen = make([]conffile.Seen, len(f.files))
 	return nil
 }
 
@@ -142,7 +140,7 @@ func (f *firewall) Check(ctx context.Context) (converge.Diff, error) {
 // checkFile compares one file. Its diff shows the rules although their file is private, because only operators see diffs.
 func (f *firewall) checkFile(i int) (string, error) {
 	file := &f.files[i]
-	d, err := conffile.Check(f.host, file, &f.seen[i])
+	d, err := conffile.Check(f.host, file)
 	if err != nil || d == "" || file.Absent || file.Path != rulesPath {
 		return d, err
 	}

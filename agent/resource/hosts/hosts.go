@@ -45,7 +45,6 @@ type hostname struct {
 	host *host.Host
 	name string
 	file conffile.File
-	seen conffile.Seen
 }
 
 func (r *hostname) Name() string { return "hosts/hostname" }
@@ -56,7 +55,7 @@ func (r *hostname) Triggers() []converge.Trigger {
 }
 
 func (r *hostname) Check(context.Context) (converge.Diff, error) {
-	text, err := conffile.Check(r.host, &r.file, &r.seen)
+	text, err := conffile.Check(r.host, &r.file)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -111,8 +110,7 @@ func (r *table) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	// The desired content depends on the current content, so the comparison cannot be cached.
-	text, err := conffile.Check(r.host, f, &conffile.Seen{})
+	text, err := conffile.Check(r.host, f)
 	return converge.Diff{Text: text}, err
 }
 

@@ -61,7 +61,6 @@ type hugePages struct {
 	mode     string
 	settings []string
 	boot     conffile.File
-	seen     conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -69,7 +68,7 @@ func (r *hugePages) Name() string { return name }
 
 // Check implements converge.Resource.
 func (r *hugePages) Check(context.Context) (converge.Diff, error) {
-	text, err := conffile.Check(r.host, &r.boot, &r.seen)
+	text, err := conffile.Check(r.host, &r.boot)
 	if err != nil {
 		return converge.Diff{}, err
 	}

@@ -111,7 +111,7 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 	}
 	var text string
 	for i := range files {
-		d, err := conffile.Check(r.host, &files[i], &conffile.Seen{})
+		d, err := conffile.Check(r.host, &files[i])
 		if err != nil {
 			return converge.Diff{}, err
 		}

@@ -76,7 +76,6 @@ type module struct {
 	host  *host.Host
 	want  *agentv1.KernelModule
 	files [2]conffile.File
-	seen  [2]conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -94,7 +93,7 @@ func (m *module) Triggers() []converge.Trigger {
 func (m *module) Check(context.Context) (converge.Diff, error) {
 	var diffs []string
 	for i := range m.files {
-		d, err := conffile.Check(m.host, &m.files[i], &m.seen[i])
+		d, err := conffile.Check(m.host, &m.files[i])
 		if err != nil {
 			return converge.Diff{}, err
 		}

@@ -136,7 +136,7 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 	}
 	diffs := []string{s.change.text(s.now)}
 	if s.file != nil {
-		d, err := conffile.Check(n.host, s.file, &conffile.Seen{})
+		d, err := conffile.Check(n.host, s.file)
 		if err != nil {
 			return converge.Diff{}, err
 		}

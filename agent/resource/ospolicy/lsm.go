@@ -179,8 +179,7 @@ func (a *apparmor) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{}, errs.New(errs.Unsupported, "cannot change AppArmor: the machine's boot loader is not GRUB").
 			WithHint("give the kernel apparmor=%s in the image", map[bool]string{true: "1", false: "0"}[a.enabled])
 	}
-	var seen conffile.Seen
-	text, err := conffile.Check(a.host, a.file(), &seen)
+	text, err := conffile.Check(a.host, a.file())
 	return converge.Diff{Text: text}, err
 }
 

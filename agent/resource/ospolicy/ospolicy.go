@@ -61,7 +61,6 @@ type upgrades struct {
 	// file is removed only if it starts with head. dnf-automatic's original is then restored.
 	file conffile.File
 	head string
-	seen conffile.Seen
 	// timer is the unit to enable, if any.
 	timer   string
 	enabled bool
@@ -98,7 +97,7 @@ func (u *upgrades) checkFile() (string, error) {
 			return "", err
 		}
 	}
-	return conffile.Check(u.host, &u.file, &u.seen)
+	return conffile.Check(u.host, &u.file)
 }
 
 // periodic configures apt's daily timer (/usr/lib/apt/apt.systemd.daily) to install nothing, since all machines would do so within the

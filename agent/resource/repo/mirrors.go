@@ -51,7 +51,7 @@ func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 	edits, _, err := m.plan()
 	var diffs []string
 	for _, e := range edits {
-		diff, err := conffile.Check(m.host, &e, &conffile.Seen{})
+		diff, err := conffile.Check(m.host, &e)
 		if err != nil {
 			return converge.Diff{}, err
 		}

@@ -151,7 +151,7 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		if f == nil {
 			continue
 		}
-		d, err := conffile.Check(r.host, f, &conffile.Seen{})
+		d, err := conffile.Check(r.host, f)
 		if err != nil {
 			return converge.Diff{}, err
 		}

@@ -60,7 +60,7 @@ func (n *none) Check(context.Context) (converge.Diff, error) {
 	}
 	var diffs []string
 	for i := range files {
-		d, err := conffile.Check(n.host, &files[i], &conffile.Seen{})
+		d, err := conffile.Check(n.host, &files[i])
 		if err != nil {
 			return converge.Diff{}, err
 		}

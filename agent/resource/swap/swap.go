@@ -103,7 +103,6 @@ type swap struct {
 	// after has the file systems that the file is on.
 	after []string
 	file  conffile.File
-	seen  conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -119,7 +118,7 @@ func (s *swap) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
-	text, err := conffile.Check(s.host, &s.file, &s.seen)
+	text, err := conffile.Check(s.host, &s.file)
 	if err != nil {
 		return converge.Diff{}, err
 	}

@@ -95,7 +95,6 @@ type parameters struct {
 	host *host.Host
 	want []parameter
 	file conffile.File
-	seen conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -119,7 +118,7 @@ func (r *parameters) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (r *parameters) Check(context.Context) (converge.Diff, error) {
-	text, err := conffile.Check(r.host, &r.file, &r.seen)
+	text, err := conffile.Check(r.host, &r.file)
 	if err != nil {
 		return converge.Diff{}, err
 	}

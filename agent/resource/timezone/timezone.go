@@ -46,7 +46,6 @@ type timezone struct {
 	zone string
 	// name is /etc/timezone, or nil if the distribution does not use it.
 	name *conffile.File
-	seen conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -74,7 +73,7 @@ func (r *timezone) Check(context.Context) (converge.Diff, error) {
 	if err != nil || r.name == nil {
 		return converge.Diff{Text: text}, err
 	}
-	name, err := conffile.Check(r.host, r.name, &r.seen)
+	name, err := conffile.Check(r.host, r.name)
 	return converge.Diff{Text: textdiff.Join(text, name)}, err
 }
 

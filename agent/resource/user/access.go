@@ -102,7 +102,7 @@ func (a *account) checkKeys(u accounts.User, known origin) (string, error) {
 	if err != nil || f == nil {
 		return "", err
 	}
-	d, err := conffile.Check(a.host, f, &a.seen[1])
+	d, err := conffile.Check(a.host, f)
 	if err != nil || f.Absent || d != "" {
 		return d, err
 	}

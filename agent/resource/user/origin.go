@@ -181,7 +181,7 @@ func Adopt(s *desired.State, h *host.Host) error {
 				continue
 			}
 			f := wholeKeys(u, want.SshKeys)
-			if d, err := conffile.Check(h, f, &conffile.Seen{}); err == nil && d == "" {
+			if d, err := conffile.Check(h, f); err == nil && d == "" {
 				noted[u.Name] = origin{UID: u.UID, Made: u.UID >= firstPerson, Keys: lines(want.SshKeys)}
 			}
 		}

@@ -124,7 +124,7 @@ func (a *account) writeSudoers(ctx context.Context) error {
 	if a.sudoers.Absent {
 		return conffile.Apply(a.host, &a.sudoers)
 	}
-	if d, err := conffile.Check(a.host, &a.sudoers, &a.seen[0]); err != nil || d == "" {
+	if d, err := conffile.Check(a.host, &a.sudoers); err != nil || d == "" {
 		return err
 	}
 	if err := a.checkSudoVersion(ctx); err != nil {

@@ -90,7 +90,6 @@ type account struct {
 	// broken is set if the sudo rules are invalid.
 	broken error
 	after  []string
-	seen   [2]conffile.Seen
 }
 
 // Name implements converge.Resource.
@@ -139,7 +138,7 @@ func (a *account) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	d, err := conffile.Check(a.host, &a.sudoers, &a.seen[0])
+	d, err := conffile.Check(a.host, &a.sudoers)
 	if err != nil {
 		return converge.Diff{}, err
 	}

@@ -72,7 +72,7 @@ func (t *tunnel) checkUnit(ctx context.Context) (string, error) {
 	if t.path == "" {
 		return "", nil
 	}
-	return conffile.Check(t.host, unitFile(t.path), &conffile.Seen{})
+	return conffile.Check(t.host, unitFile(t.path))
 }
 
 // keepProgram updates the program's unit, and starts it if it does not run. A restart would interrupt the VPN, so another build takes

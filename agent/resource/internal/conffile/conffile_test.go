@@ -15,9 +15,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
-func check(t *testing.T, h *host.Host, f *conffile.File, seen *conffile.Seen) string {
+func check(t *testing.T, h *host.Host, f *conffile.File) string {
 	t.Helper()
-	d, err := conffile.Check(h, f, seen)
+	d, err := conffile.Check(h, f)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,14 +33,14 @@ func TestApplyThenCheckIsEmpty(t *testing.T) {
 		{Path: "/etc/motd", Absent: true},
 		{Path: "/never/was", Absent: true},
 	} {
-		before := check(t, &h, &f, &conffile.Seen{})
+		before := check(t, &h, &f)
 		if (before == "") != (f.Path == "/never/was") {
 			t.Errorf("%s: diff before is %q", f.Path, before)
 		}
 		if err := conffile.Apply(&h, &f); err != nil {
 			t.Fatal(err)
 		}
-		if after := check(t, &h, &f, &conffile.Seen{}); after != "" {
+		if after := check(t, &h, &f); after != "" {
 			t.Errorf("%s: diff after apply: %s", f.Path, after)
 		}
 	}
@@ -66,21 +66,19 @@ func TestCheckFindsEveryDifference(t *testing.T) {
 		if err := conffile.Apply(&h, &f); err != nil {
 			t.Fatal(err)
 		}
-		var seen conffile.Seen
-		if d := check(t, &h, &f, &seen); d != "" {
+		if d := check(t, &h, &f); d != "" {
 			t.Fatalf("%s: %s", c.name, d)
 		}
 		if err := c.spoil(); err != nil {
 			t.Fatal(err)
 		}
-		if d := check(t, &h, &f, &seen); !strings.Contains(d, c.want) {
+		if d := check(t, &h, &f); !strings.Contains(d, c.want) {
 			t.Errorf("%s: diff %q does not say %q", c.name, d, c.want)
 		}
 	}
 }
 
-// A file that was exchanged with the same size and modification time still has another change time.
-func TestStatCacheSeesThroughAForgedModificationTime(t *testing.T) {
+func TestCheckSeesThroughAForgedModificationTime(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	f := conffile.File{Path: "/f", Content: []byte("aaaa")}
 	if err := conffile.Apply(&h, &f); err != nil {
@@ -90,14 +88,13 @@ func TestStatCacheSeesThroughAForgedModificationTime(t *testing.T) {
 	if err := os.Chtimes(on, past, past); err != nil {
 		t.Fatal(err)
 	}
-	var seen conffile.Seen
-	if d := check(t, &h, &f, &seen); d != "" || seen == (conffile.Seen{}) {
-		t.Fatalf("diff %q, remembered %v", d, seen != conffile.Seen{})
+	if d := check(t, &h, &f); d != "" {
+		t.Fatal(d)
 	}
 	if err := errors.Join(os.WriteFile(on, []byte("bbbb"), 0o644), os.Chtimes(on, past, past)); err != nil {
 		t.Fatal(err)
 	}
-	if check(t, &h, &f, &seen) == "" {
+	if check(t, &h, &f) == "" {
 		t.Error("the exchanged content was not noticed")
 	}
 }
@@ -169,12 +166,11 @@ func TestAnOwnerWithAnotherNumberIsADifference(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(h.Root, "f"), past, past); err != nil {
 		t.Fatal(err)
 	}
-	var seen conffile.Seen
-	if d := check(t, &h, &f, &seen); d != "" {
+	if d := check(t, &h, &f); d != "" {
 		t.Fatal(d)
 	}
 	f.Owner = &host.Owner{UID: os.Geteuid() + 1, GID: os.Getegid()}
-	if d := check(t, &h, &f, &seen); !strings.Contains(d, "owner") {
+	if d := check(t, &h, &f); !strings.Contains(d, "owner") {
 		t.Errorf("diff %q", d)
 	}
 }
@@ -204,7 +200,7 @@ func TestWhatWasSecretIsNotShown(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(h.Root, "f"), []byte("password\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	d := check(t, &h, &conffile.File{Path: "/f", Content: []byte("public\n")}, &conffile.Seen{})
+	d := check(t, &h, &conffile.File{Path: "/f", Content: []byte("public\n")})
 	if !strings.Contains(d, "content differs") || strings.Contains(d, "password") {
 		t.Errorf("diff %q", d)
 	}

@@ -3,7 +3,4 @@
 // Writes are atomic: a reader sees the old content or the new. Paths are resolved below the host's root as in a chroot. A
 // symbolic link in a path is followed only if the agent's user owns it, so other users cannot redirect a write. A symbolic
 // link in place of the file itself is replaced.
-//
-// A file whose inode, size and times match those of the last comparison is assumed unchanged. Because that can miss a
-// change, content is compared again after [FullEvery].
 package conffile

@@ -9,14 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
-	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
-
-// FullEvery is how long a file counts as unchanged by its inode, size and times alone.
-const FullEvery = 10 * time.Minute
 
 // maxRead bounds how much of a file is read for a comparison. No managed file is larger.
 const maxRead = 1 << 20
@@ -40,12 +36,6 @@ type File struct {
 	Keep bool
 }
 
-// Seen caches a successful comparison with one File. The zero value is empty.
-type Seen struct {
-	stat syscall.Stat_t
-	at   time.Time
-}
-
 // Self is the agent's own user and group, which is root except in tests.
 var Self = host.Owner{UID: os.Geteuid(), GID: os.Getegid()}
 
@@ -60,10 +50,7 @@ func (f *File) owner() host.Owner {
 }
 
 // Check returns what is different, or "". It changes nothing on the machine.
-func Check(h *host.Host, f *File, seen *Seen) (string, error) {
-	if seen.unchanged(h, f) {
-		return "", nil
-	}
+func Check(h *host.Host, f *File) (string, error) {
 	dir, base, info, err := lookup(h, f.Path)
 	defer closeDir(dir)
 	switch {
@@ -84,17 +71,7 @@ func Check(h *host.Host, f *File, seen *Seen) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return compare(statOf(info), content, f, seen), nil
-}
-
-// unchanged reports whether the cached comparison is still valid.
-func (s *Seen) unchanged(h *host.Host, f *File) bool {
-	// The desired owner can change too: an account may be recreated with another UID.
-	if f.Absent || s.at.IsZero() || time.Since(s.at) >= FullEvery || f.owner() != ownerOf(&s.stat) {
-		return false
-	}
-	st, err := Stat(h, f.Path)
-	return err == nil && same(&s.stat, &st)
+	return compare(statOf(info), content, f), nil
 }
 
 func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
@@ -125,22 +102,12 @@ func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string)
 	return diffs
 }
 
-func compare(st *syscall.Stat_t, content []byte, f *File, seen *Seen) string {
+func compare(st *syscall.Stat_t, content []byte, f *File) string {
 	diffs := f.attributes(st, f.mode())
 	if !bytes.Equal(content, f.Content) {
 		diffs = append(diffs, f.contents(content, Mode(st.Mode)))
 	}
-	diff := textdiff.Join(diffs...)
-	// A second write within one clock tick would leave the same times, so recently written files are not cached.
-	if diff == "" && time.Since(time.Unix(st.Mtim.Unix())) > time.Second {
-		*seen = Seen{*st, time.Now()}
-	}
-	return diff
-}
-
-func same(a, b *syscall.Stat_t) bool {
-	return a.Ino == b.Ino && a.Dev == b.Dev && a.Size == b.Size && a.Mtim == b.Mtim && a.Ctim == b.Ctim &&
-		a.Mode == b.Mode && a.Uid == b.Uid && a.Gid == b.Gid
+	return textdiff.Join(diffs...)
 }
 
 // special maps the setuid, setgid and sticky bits of chmod(1) to those of fs.FileMode.

@@ -18,20 +18,19 @@ const StateDir = "/var/lib/provisionr-agent"
 type Set struct {
 	host    *host.Host
 	files   []File
-	seen    []Seen
 	pending string
 }
 
 // NewSet creates a set of files. Pending names their reader, such as "resolver", which must reload after a change; see [Set.Apply].
 func NewSet(h *host.Host, pending string, files ...File) *Set {
-	return &Set{host: h, files: files, seen: make([]Seen, len(files)), pending: StateDir + "/" + pending + ".pending"}
+	return &Set{host: h, files: files, pending: StateDir + "/" + pending + ".pending"}
 }
 
 // Check returns what is different in any of the files, or "".
 func (s *Set) Check() (string, error) {
 	var diffs []string
 	for i := range s.files {
-		d, err := Check(s.host, &s.files[i], &s.seen[i])
+		d, err := Check(s.host, &s.files[i])
 		if err != nil {
 			return "", err
 		}
@@ -48,7 +47,7 @@ func (s *Set) Check() (string, error) {
 func (s *Set) Apply(reload func() error) error {
 	var differ []*File
 	for i := range s.files {
-		d, err := Check(s.host, &s.files[i], &s.seen[i])
+		d, err := Check(s.host, &s.files[i])
 		if err != nil {
 			return err
 		}
