@@ -1,4 +1,4 @@
-// Package text shortens and quotes text for use in messages, records and commands.
+// Package text shortens, quotes and compares text for use in messages, records and commands.
 package text
 
 import (
@@ -50,4 +50,28 @@ func Few(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:MaxNamed], ", "), len(names)-MaxNamed)
 	}
 	return strings.Join(names, ", ")
+}
+
+// Edits is the least number of characters to insert, delete, replace or swap with their neighbour (the optimal string
+// alignment distance).
+func Edits(a, b string) int {
+	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	for j := range last {
+		last[j] = j
+	}
+	for i := range len(a) {
+		row[0] = i + 1
+		for j := range len(b) {
+			same := last[j]
+			if a[i] != b[j] {
+				same++
+			}
+			row[j+1] = min(last[j+1]+1, row[j]+1, same)
+			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
+				row[j+1] = min(row[j+1], before[j-1]+1)
+			}
+		}
+		before, last, row = last, row, before
+	}
+	return last[len(b)]
 }

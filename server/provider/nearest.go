@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // Glob compiles a name in which * matches any characters.
@@ -55,7 +57,7 @@ func distance(name, candidate string) (int, bool) {
 	if name == "" || candidate == "" || len(name) > maxNameLength || len(candidate) > maxNameLength {
 		return 0, false
 	}
-	d := edits(name, candidate)
+	d := text.Edits(name, candidate)
 	shared := 0
 	for shared < min(len(name), len(candidate)) && name[shared] == candidate[shared] {
 		shared++
@@ -70,28 +72,4 @@ func distance(name, candidate string) (int, bool) {
 		return d - shared/2, true
 	}
 	return 0, false
-}
-
-// edits is the least number of characters to insert, delete, replace or swap with their neighbour (the optimal string
-// alignment distance).
-func edits(a, b string) int {
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := range len(a) {
-		row[0] = i + 1
-		for j := range len(b) {
-			same := last[j]
-			if a[i] != b[j] {
-				same++
-			}
-			row[j+1] = min(last[j+1]+1, row[j]+1, same)
-			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				row[j+1] = min(row[j+1], before[j-1]+1)
-			}
-		}
-		before, last, row = last, row, before
-	}
-	return last[len(b)]
 }
