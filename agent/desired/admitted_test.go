@@ -134,6 +134,7 @@ func refused() []refusal {
 		{"key without hash", func(p *parts) { p.pool.Repositories[1].SignedBySha256 = nil }, "key of repository"},
 		{"key's address", func(p *parts) { p.pool.Repositories[1].SignedByUrl = "https://a\nb" }, "repository"},
 		{"target of a link", func(p *parts) { p.pool.Files[0].Source = &agentv1.File_Link{Link: "a\nb"} }, "target"},
+		{"link without target", func(p *parts) { p.pool.Files[0].Source = &agentv1.File_Link{} }, "target"},
 		{"secret's name", func(p *parts) { p.pool.Files[0].Source = &agentv1.File_Secret{Secret: "../x"} }, "secret"},
 		{"download over a file", func(p *parts) { p.pool.Downloads[0].Path = "/etc/motd" }, "twice"},
 		{"download's path", func(p *parts) { p.pool.Downloads[0].Path = "/" }, "download path"},

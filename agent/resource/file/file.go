@@ -30,8 +30,12 @@ func validate(s *desired.State, v *desired.Validator) {
 		v.Require(f.Source != nil, "file %s has no content", f.Path)
 		v.Require(f.Mode <= 0o7777, "mode %o of file %s", f.Mode, f.Path)
 		v.Optional("owner or group of "+f.Path, desired.IsAccount, f.Owner, f.Group)
-		v.Optional("target of "+f.Path, desired.IsLine, f.GetLink())
-		v.Optional("secret of "+f.Path, desired.Name("-"), f.GetSecret())
+		switch source := f.Source.(type) {
+		case *agentv1.File_Link:
+			v.Each("target of "+f.Path, desired.IsLine, source.Link)
+		case *agentv1.File_Secret:
+			v.Each("secret of "+f.Path, desired.Name("-"), source.Secret)
+		}
 	}
 }
 
