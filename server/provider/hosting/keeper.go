@@ -107,7 +107,7 @@ func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider) {
 	made, err := k.build(p)
 	if err != nil {
 		k.kept[name] = &kept{spec: p.GetSpec(), stop: func() {}, err: err}
-		k.registry.Set(name, broken{err, k.capabilities(p)})
+		k.registry.Set(name, provider.Broken(provider.Errorf(provider.Invalid, "%w", err), k.capabilities(p)))
 		if old == nil || old.err == nil || old.err.Error() != err.Error() {
 			k.log.Error("cannot start provider", "provider", name, "kind", spec.ProviderKind(p), "err", err)
 			k.report(ctx, p, err)

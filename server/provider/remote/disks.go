@@ -10,21 +10,13 @@ import (
 
 // KeptDisks lists the kept disks of a provider that runs here.
 func (s *Server) KeptDisks(ctx context.Context, r *memberv1.KeptDisksRequest) (*memberv1.KeptDisksResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	disks, err := provider.KeptDisks(ctx, p, r.GetSlot())
+	disks, err := provider.KeptDisks(ctx, s.provider(r.GetProvider()), r.GetSlot())
 	return &memberv1.KeptDisksResponse{Disks: disks}, kinded(err)
 }
 
 // DeleteKeptDisk deletes a kept disk of a provider that runs here.
 func (s *Server) DeleteKeptDisk(ctx context.Context, r *memberv1.DeleteKeptDiskRequest) (*memberv1.DeleteKeptDiskResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	keeper, ok := p.(provider.DiskKeeper)
+	keeper, ok := s.provider(r.GetProvider()).(provider.DiskKeeper)
 	if !ok {
 		return nil, provider.Errorf(provider.Invalid, "provider %s keeps no disks", r.GetProvider())
 	}

@@ -24,13 +24,18 @@ type Server struct {
 // NewServer returns the service for the providers that run on this member.
 func NewServer(local Providers) *Server { return &Server{providers: local} }
 
+// provider returns a provider that runs here, or one whose calls say that it does not.
+func (s *Server) provider(name string) provider.Provider {
+	p, err := s.providers.Provider(name)
+	if err != nil {
+		return provider.Broken(err, provider.Capabilities{})
+	}
+	return p
+}
+
 // List streams the instances; the stream ends without an error only if the list is complete.
 func (s *Server) List(r *memberv1.ListRequest, stream grpc.ServerStreamingServer[memberv1.Instance]) error {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return err
-	}
-	for instance, err := range p.List(stream.Context()) {
+	for instance, err := range s.provider(r.GetProvider()).List(stream.Context()) {
 		if err != nil {
 			return kinded(err)
 		}
@@ -43,68 +48,40 @@ func (s *Server) List(r *memberv1.ListRequest, stream grpc.ServerStreamingServer
 
 // Launch launches on this host.
 func (s *Server) Launch(ctx context.Context, r *memberv1.LaunchRequest) (*memberv1.Instance, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	instance, err := p.Launch(ctx, provider.LaunchRequest{Request: r.GetRequest(), UserData: r.GetUserData()})
+	instance, err := s.provider(r.GetProvider()).Launch(ctx, provider.LaunchRequest{Request: r.GetRequest(), UserData: r.GetUserData()})
 	return encode(instance), kinded(err)
 }
 
 // Terminate terminates on this host.
 func (s *Server) Terminate(ctx context.Context, r *memberv1.TerminateRequest) (*memberv1.TerminateResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	return &memberv1.TerminateResponse{}, kinded(p.Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
+	return &memberv1.TerminateResponse{}, kinded(s.provider(r.GetProvider()).Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
 // Restart restarts a machine on this host.
 func (s *Server) Restart(ctx context.Context, r *memberv1.RestartRequest) (*memberv1.RestartResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	return &memberv1.RestartResponse{}, kinded(p.Restart(ctx, r.GetMachineId(), r.GetProviderId()))
+	return &memberv1.RestartResponse{}, kinded(s.provider(r.GetProvider()).Restart(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
 // Resolve resolves a wish on this host.
 func (s *Server) Resolve(ctx context.Context, r *memberv1.ResolveRequest) (*provisionrv1.Offer, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	offer, err := p.Resolve(ctx, r.GetWish())
+	offer, err := s.provider(r.GetProvider()).Resolve(ctx, r.GetWish())
 	return offer, kinded(err)
 }
 
 // Prune deletes duplicates on this host.
 func (s *Server) Prune(ctx context.Context, r *memberv1.PruneRequest) (*memberv1.PruneResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	return &memberv1.PruneResponse{}, kinded(p.Prune(ctx, r.GetMachineId(), r.GetKeep()))
+	return &memberv1.PruneResponse{}, kinded(s.provider(r.GetProvider()).Prune(ctx, r.GetMachineId(), r.GetKeep()))
 }
 
 // Console reads the console on this host.
 func (s *Server) Console(ctx context.Context, r *memberv1.ConsoleRequest) (*memberv1.ConsoleResponse, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	text, err := p.Console(ctx, r.GetMachineId(), r.GetProviderId())
+	text, err := s.provider(r.GetProvider()).Console(ctx, r.GetMachineId(), r.GetProviderId())
 	return &memberv1.ConsoleResponse{Console: text}, kinded(err)
 }
 
 // EnsureNetwork makes a network usable on this host.
 func (s *Server) EnsureNetwork(ctx context.Context, r *memberv1.EnsureNetworkRequest) (*provisionrv1.NetworkSpec, error) {
-	p, err := s.providers.Provider(r.GetProvider())
-	if err != nil {
-		return nil, err
-	}
-	spec, err := p.EnsureNetwork(ctx, r.GetNetwork())
+	spec, err := s.provider(r.GetProvider()).EnsureNetwork(ctx, r.GetNetwork())
 	return spec, kinded(err)
 }
 

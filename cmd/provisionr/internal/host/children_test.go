@@ -17,6 +17,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/provider/static"
 )
 
 // TestMain lets the test's own binary stand for provisionr where a test runs it as a server.
@@ -24,7 +26,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("REAL_PROVISIONR") != "":
 		s := render.System()
-		os.Exit(cli.Main(NewRoot(s), s, os.Args[1:]))
+		os.Exit(cli.Main(NewRoot(s, sim.Kind(Simulate), static.Kind()), s, os.Args[1:]))
 	case os.Getenv("PLAY_SERVER") == "":
 		os.Exit(m.Run())
 	case slices.Contains(os.Args, "join-token"):
