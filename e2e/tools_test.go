@@ -39,9 +39,10 @@ spec:
   files: [{path: /etc/app.conf, content: "password = hunter2\n"}]
 `
 
-// script runs shell lines in a new directory, with the conventions of the manual. $REPO is the checkout and $DATA the data directory.
+// script runs shell lines in a new directory, with the conventions of the manual. $REPO is the checkout, $DATA the data directory
+// and $API the server.
 func (d *dev) script(t *testing.T, lines string) {
-	dir, paths := t.TempDir(), strings.NewReplacer("$REPO", repo, "$DATA", d.data())
+	dir, paths := t.TempDir(), strings.NewReplacer("$REPO", repo, "$DATA", d.data(), "$API", d.api(1))
 	for line := range strings.Lines(strings.TrimSpace(lines)) {
 		d.runLine(t, dir, paths.Replace(strings.TrimSpace(line))+"\n")
 	}
@@ -90,13 +91,13 @@ func TestTools(t *testing.T) {
 	t.Run("contexts", func(t *testing.T) {
 		d.script(t, `
 			provisionr token create second >secret
-			provisionr context add second --server 127.0.0.1:28343 --ca $DATA/admin/ca.pem --token-file secret
+			provisionr context add second --server $API --ca $DATA/admin/ca.pem --token-file secret
 			provisionr --context second get pools -o name # prints "pool/web"
 			provisionr context add second --token-file secret # exits with 1 and prints "in use"`)
 	})
 	t.Run("manual", func(t *testing.T) {
 		d.followPage(t, "cli.md", strings.NewReplacer())
-		d.followPage(t, "integrations.md", strings.NewReplacer("s1.example.com:7443", "127.0.0.1:28343", "ca.pem", d.data()+"/admin/ca.pem"))
+		d.followPage(t, "integrations.md", strings.NewReplacer("s1.example.com:7443", d.api(1), "ca.pem", d.data()+"/admin/ca.pem"))
 	})
 	t.Run("support", func(t *testing.T) { d.redactedBundle(t) })
 	t.Run("watch and wait", func(t *testing.T) { d.watchDeletion(t) })
