@@ -68,6 +68,9 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 			v.Items = append(v.Items, e)
 		}
 	}
+	if len(failed) > 0 && len(v.Items) == 0 && f.Format == "table" {
+		return errors.Join(failed...) // An empty table would claim that there is no instance.
+	}
 	if err := v.Print(s, f); err != nil {
 		return err
 	}
