@@ -8,16 +8,20 @@ VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo unk
 LDFLAGS  := -s -w -X github.com/provisionr/provisionr/internal/version.Version=$(VERSION)
 GOBUILD  := go build -trimpath -ldflags='$(LDFLAGS)'
 GOARCH   := $(shell go env GOARCH)
+TAGS     :=
 TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
 export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
 export CGO_ENABLED := 0
-test-race test-all-race: CGO_ENABLED := 1
+test-race test-all-race compile-race: CGO_ENABLED := 1
 
-# Compiler, linker and checkers are faster when they collect garbage less often. The limit keeps the cloud SDKs from filling the host.
-build lint check: export GOGC ?= 300
-build lint check: export GOMEMLIMIT ?= 4GiB
+# Compiler, linker and checkers need 40 % less time if they collect garbage only at a quarter of the host's memory, or 4 GiB. This
+# changes nothing in what they produce.
+LAZY := GOGC=off GOMEMLIMIT=$(shell awk '/^MemTotal/ && $$2 < 2^24 { print int($$2 / 4) "KiB"; exit }' /proc/meminfo 2>/dev/null | grep . || echo 4GiB)
+ifeq ($(findstring -toolexec,$(GOFLAGS)),)
+GOFLAGS += '-toolexec=env $(LAZY)'
+endif
 
 # Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
 check test-unit test-race: export RAPID_SEED ?= 1
@@ -40,7 +44,7 @@ test-prerequisites: ## Install what the tests need besides
 .PHONY: build
 build: agent ## Build the server and CLI, the agent and its helper, into bin/
 	@echo "building bin/provisionr (the first time takes a few minutes)"
-	@$(GOBUILD) -o $(BIN)/provisionr ./cmd/provisionr
+	@$(GOBUILD) -tags '$(TAGS)' -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
 
 .PHONY: agent
@@ -65,8 +69,11 @@ DIST    ?= dist
 release: ## Build archives, Debian and RPM packages, SBOMs and checksums for TARGETS, into dist/
 	@tools/release/run $(DIST) $(VERSION) $(TARGETS)
 
+# The demo calls no cloud, so it downloads and compiles no cloud's SDK, unless it would replace a binary that has them.
 .PHONY: demo
-demo: prerequisites build ## Boot a proven three-machine ZooKeeper pool on this host
+demo: ## Boot a proven three-machine ZooKeeper pool on this host
+	@$(MAKE) --no-print-directory -j2 prerequisites build \
+		TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
 	@tools/demo up
 
 .PHONY: demo-down
@@ -82,8 +89,13 @@ check: ## Check what has changed since BASE (default: the last commit) within a 
 	@tools/check $${BASE:-HEAD}
 
 .PHONY: test
-test: test-prerequisites ## Run the tests: each capability once, fast to slow
-	@tools/stages build lint test-unit test-race test-machine
+test: ## Run the tests: each capability once
+	@GOAL=1800 tools/stages 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
+
+# Machines leave the processors idle while they wait. Work without deadlines takes that time.
+.PHONY: meanwhile
+meanwhile:
+	@nice -n 19 $(MAKE) --no-print-directory -j1 lint compile-race
 
 .PHONY: test-long
 test-long: test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
@@ -96,8 +108,12 @@ test-unit: ## Run the tests that boot no machines
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
 # server/reconcile, whose tests live through hours of virtual time: test-all-race has it.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/stub ./agent/watch ./agent/confirm ./dnsserver ./dnsserver/transfer \
-	./server/api ./server/consensus ./server/dnszone ./server/fleet ./server/member ./server/session ./server/state \
-	./server/workflow
+	./server ./server/api ./server/ca ./server/cluster ./server/consensus ./server/dnszone ./server/fleet ./server/member \
+	./server/rest ./server/session ./server/state ./server/workflow
+
+.PHONY: compile-race
+compile-race:
+	@go list -race -export -test $(CONCURRENT) >/dev/null
 
 .PHONY: test-race
 test-race: ## Run the concurrent packages under the race detector
@@ -117,9 +133,9 @@ test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
 	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
-	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -parallel 1 -run $(HEAVY) ./e2e
+	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(HEAVY) ./e2e
 
-# Java and Chromium keep two cores busy and would starve tests with deadlines, so these run alone.
+# Java and Chromium keep two cores busy and would starve tests with deadlines, so these run last, together.
 HEAVY := '^Test(Console|Hadoop)$$'
 
 # These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
@@ -187,8 +203,8 @@ lint: ## Check formatting, shellcheck, vet, staticcheck, and that generated file
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo "run gofmt"; exit 1; }
 	tools/shellcheck
 	go vet -tags machine,long,openstack,power ./...
-	$(TOOL) staticcheck -tags machine,long,openstack,power ./...
-	cd client/terraform && go vet ./... && $$(cd ../.. && $(TOOL) -n staticcheck) ./...
+	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,power ./...
+	cd client/terraform && go vet ./... && $(LAZY) $$(cd ../.. && $(TOOL) -n staticcheck) ./...
 	@tools/generated-is-current
 
 .PHONY: vulncheck

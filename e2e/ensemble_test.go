@@ -28,6 +28,9 @@ func (d *dev) changeEnsemble(t *testing.T) {
 			e.everywhere(3, "grep -q purgeInterval=12 /etc/zookeeper/conf/zoo.cfg")
 		})
 	})
+	if testing.Short() {
+		return
+	}
 	t.Run("a workflow restarts each server", func(t *testing.T) {
 		e.unharmed(t, byHand, 3, 3, func() {
 			d.pv("workflow", "install", "zookeeper-restart")

@@ -32,9 +32,9 @@ type hadoop struct {
 	text, url string
 }
 
-// TestHadoop runs a job on the smallest cluster. TestHadoopLife has everything that happens to a cluster afterwards. It is not
-// parallel, because starting JVMs would starve the other tests.
+// TestHadoop runs a job on the smallest cluster. TestHadoopLife has everything that happens to a cluster afterwards.
 func TestHadoop(t *testing.T) {
+	t.Parallel()
 	h := startHadoop(t)
 	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
 	h.apply()

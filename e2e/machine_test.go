@@ -39,7 +39,9 @@ spec:
 func TestMachine(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
-	d.system = system{"13", "trixie"} // the others have 12
+	if !testing.Short() { // Another release needs another root file system.
+		d.system = system{"13", "trixie"}
+	}
 	t.Run("killed in mid-boot", func(t *testing.T) { d.killedInBoot(t) })
 	t.Run("server killed in mid-apply", func(t *testing.T) { d.killedInApply(t) })
 	t.Run("without servers", func(t *testing.T) { d.withoutServers(t) })

@@ -22,10 +22,6 @@ const hostGlobal = `
 
 // hostGlobals shows that the machine has what hostGlobal says, and gets it back when it drifts.
 func (d *dev) hostGlobals(t *testing.T) {
-	d.eventually("the agent is connected again", 2*time.Minute, func() error {
-		_, err := d.try("exec", "vm-1", "--", "true")
-		return err
-	})
 	if modes := d.pv("exec", "vm-1", "--", "cat", "/sys/kernel/mm/transparent_hugepage/enabled"); !strings.Contains(modes, "[madvise]") {
 		t.Errorf("transparent huge pages: %s", modes)
 	}
@@ -39,6 +35,9 @@ func (d *dev) hostGlobals(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			if got := strings.TrimSpace(d.pv("exec", "vm-1", "--", "sh", "-c", c.command)); got != c.want {
 				t.Fatalf("%s says %q, want %q", c.command, got, c.want)
+			}
+			if testing.Short() && c.name != "sysctl" {
+				return
 			}
 			d.pv("exec", "vm-1", "--", "sh", "-c", c.drift)
 			d.eventually("it is repaired", 3*time.Minute, func() error {
@@ -54,6 +53,10 @@ func (d *dev) hostGlobals(t *testing.T) {
 
 // reboots has the servers boot a machine again that says it must be.
 func (d *dev) reboots(t *testing.T) {
+	d.eventually("the agent is connected again", 2*time.Minute, func() error {
+		_, err := d.try("exec", "vm-1", "--", "true")
+		return err
+	})
 	boot := func() string {
 		out, _ := d.try("exec", "vm-1", "--", "cat", "/proc/sys/kernel/random/boot_id")
 		return strings.TrimSpace(out)

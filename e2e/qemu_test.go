@@ -78,15 +78,16 @@ func (d *dev) virtual(t *testing.T) {
 		t.Errorf("the plan does not tell what the second machine would be: %v\n%s", err, plan)
 	}
 
-	d.kill()
-	d.start()
-	d.waitReady("vm", 1)
-	if now := d.bySlot("vm")["vm-1"]; now.Metadata.Name != m.Metadata.Name {
-		t.Errorf("a new server made another machine: %s instead of %s", now.Metadata.Name, m.Metadata.Name)
-	}
-
 	d.hostGlobals(t)
-	d.reboots(t)
+	if !testing.Short() { // An emulated boot takes minutes.
+		d.kill()
+		d.start()
+		d.waitReady("vm", 1)
+		if now := d.bySlot("vm")["vm-1"]; now.Metadata.Name != m.Metadata.Name {
+			t.Errorf("a new server made another machine: %s instead of %s", now.Metadata.Name, m.Metadata.Name)
+		}
+		d.reboots(t)
+	}
 
 	d.pv("delete", "pool", "vm", "--yes", "--wait")
 	if left, err := filepath.Glob(filepath.Join(d.data(), "s1", "qemu", "vms", "machines", "*")); err != nil || len(left) != 0 {

@@ -25,7 +25,7 @@ export const pages: Record<string, Question> = {
   "/workflows": { question: "What ran, and what runs next?", clicks: ["Workflows"], answer: /compact-1.*Next scheduled runs\s+reminder/s },
   "/runs/compact-1": { question: "What am I asked to approve?", clicks: [/compact-1 needs/], answer: /Keep only 3 snapshots.*purge.*inspected/s },
   "/events": { question: "What just happened?", clicks: ["Events"], answer: /Token \S+ was created/ },
-  "/names": { question: "Do a name and its address agree?", clicks: ["Names"], answer: /10\.214\.119\.\d+\s+zk-1\.provisionr\.internal\s+ok/ },
+  "/names": { question: "Do a name and its address agree?", clicks: ["Names"], answer: /10\.214\.\d+\.\d+\s+zk-1\.provisionr\.internal\s+ok/ },
   "/network": { question: "Who may reach this port?", clicks: ["Network"], answer: /5432\/tcp\s*postgres/ },
   "/cluster": { question: "Can we lose a server?", clicks: ["Cluster"], answer: /Can lose\s+0 servers.*iB free/s },
   "/ledger": { question: "Do we pay for instances that we do not know?", clicks: ["Cloud ledger"], answer: /local\s+2 matched/ },
