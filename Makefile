@@ -72,9 +72,15 @@ release: ## Build archives, Debian and RPM packages, SBOMs and checksums for TAR
 # The demo calls no cloud, so it downloads and compiles no cloud's SDK, unless it would replace a binary that has them.
 .PHONY: demo
 demo: ## Boot a proven three-machine ZooKeeper pool on this host
-	@$(MAKE) --no-print-directory -j2 prerequisites build \
+	@echo "building the tool that makes the machines' root file system"
+	@go build -o $(BIN)/prebuild ./server/provider/host/prebuild
+	@$(MAKE) --no-print-directory -j2 rootfs build \
 		TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
 	@tools/demo up
+
+.PHONY: rootfs
+rootfs: prerequisites
+	@[ "$$(id -u)" != 0 ] || $(BIN)/prebuild
 
 .PHONY: demo-down
 demo-down: ## Remove every trace of the demo; caches stay and are listed

@@ -93,9 +93,9 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	if b.Proxy != "" {
 		args = append(args, fmt.Sprintf("--aptopt=Acquire::http::Proxy %q", b.Proxy))
 	}
-	for _, option := range dpkgOptions {
-		args = append(args, "--dpkgopt="+option)
-	}
+	// With --dpkgopt, mmdebstrap would start a Python filter for each essential package, which takes a quarter of the build.
+	args = append(args, `--extract-hook=cd "$1" && rm -rf usr/share/man/*/* usr/share/doc/* usr/share/locale/* && `+
+		`printf '%s\n' '`+strings.Join(dpkgOptions, "' '")+`' >etc/dpkg/dpkg.cfg.d/99mmdebstrap`)
 	if len(b.Recipe.Enabled) > 0 {
 		args = append(args, `--customize-hook=chroot "$1" systemctl --quiet enable `+strings.Join(b.Recipe.Enabled, " "))
 	}

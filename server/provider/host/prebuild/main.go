@@ -1,0 +1,26 @@
+// Command prebuild builds the root file system of the local provider's default machines, as a server does at its first start. That
+// keeps only one processor busy, so `make demo` runs this while the server is still being compiled.
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+
+	"github.com/provisionr/provisionr/server/provider/host/archive"
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	config := archive.Config{CacheDir: os.Getenv("PROVISIONR_CACHE"), Progress: func(line string) { fmt.Println(line) }}
+	config.Complete(nil)
+	if _, err := archive.Open(config).Build(ctx, filepath.Join(config.CacheDir, "rootfs"), rootfs.Container(rootfs.Default())); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
