@@ -47,7 +47,8 @@ echo 'deb [trusted=yes] file:/srv/deb ./' >sources.list
 echo 'Dir::Etc::SourceList "/srv/deb/sources.list"; Dir::Etc::SourceParts "/srv/deb/none"; Dir::State::Lists "/srv/deb/lists";' >/etc/apt/apt.conf.d/99test
 touch /run/first-boot`
 
-// TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. changeEnsemble covers zookeeper-restart.
+// TestWorkflows runs the built-in workflows and the Rundeck integration on two machines. changeEnsemble covers zookeeper-restart,
+// except with -short.
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)

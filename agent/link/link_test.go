@@ -56,7 +56,11 @@ func start(t *testing.T, h host.Host) (r *rig, stop func()) {
 	if r.identity, err = identity.Open(identity.Config{Host: h, Logger: logger}); err != nil {
 		t.Fatal(err)
 	}
-	store, err := cache.Open(filepath.Join(h.Root, "cache"), func(*desired.State, *desired.Validator) {})
+	store, err := cache.Open(filepath.Join(h.Root, "cache"), func(s *desired.State, v *desired.Validator) {
+		for _, service := range s.Pool.Services {
+			v.Each("service", desired.IsWord, service.Name)
+		}
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
