@@ -72,6 +72,8 @@ type note struct {
 	File string `json:"file,omitempty"`
 	// OldMTU is the original MTU.
 	OldMTU int `json:"old_mtu,omitempty"`
+	// Placed are those of Routes that the agent has put in place. Unlike the others, they cannot have displaced anything.
+	Placed []route `json:"placed,omitempty"`
 	config
 }
 
@@ -192,8 +194,9 @@ func (c change) undo(now live) [][]string {
 	return all
 }
 
-// apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable.
-func (c change) apply(link int) error {
+// apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable. A route that
+// was placed before takes its place back; any other displaces nothing.
+func (c change) apply(link int, placed []route) error {
 	for _, r := range c.oldRoutes {
 		if err := rtnl.DeleteRoute(r.on(link)); err != nil {
 			return err
@@ -215,7 +218,11 @@ func (c change) apply(link int) error {
 		}
 	}
 	for _, r := range c.newRoutes {
-		if err := rtnl.AddRoute(r.on(link)); err != nil {
+		add := rtnl.AddRoute
+		if slices.Contains(placed, r) {
+			add = rtnl.ReplaceRoute
+		}
+		if err := add(r.on(link)); err != nil {
 			return errs.New(errs.Conflict, "%w", err).WithHint("check that %s is a neighbour on the machine's own interface, and no other route to %s has metric %d", r.Via, r.To, r.Metric)
 		}
 	}

@@ -187,6 +187,7 @@ func (s *situation) noteAfter(want config) note {
 			a.Routes = append(a.Routes, x)
 		}
 	}
+	a.Placed = a.Routes
 	return a
 }
 
@@ -201,6 +202,7 @@ func (s *situation) noteDuring(want config) note {
 	}
 	d.Addresses = slices.Concat(s.before.Addresses, without(s.change.newAddresses, s.before.Addresses))
 	d.Routes = slices.Concat(s.before.Routes, without(s.change.newRoutes, s.before.Routes))
+	d.Placed = s.before.Placed
 	return d
 }
 
@@ -213,7 +215,7 @@ func (n *network) Apply(context.Context) error {
 	if err := writeNote(n.host, s.noteDuring(n.want)); err != nil {
 		return err
 	}
-	if err := s.change.apply(s.now.link.Index); err != nil {
+	if err := s.change.apply(s.now.link.Index, s.before.Placed); err != nil {
 		return err
 	}
 	if s.stray() {

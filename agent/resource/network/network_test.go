@@ -120,3 +120,24 @@ func TestBadConfig(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
+	if !hosttest.InNamespace(t) {
+		return
+	}
+	sh(t, "ip link add eth0 type veth peer name far; ip address add 10.0.0.1/24 dev eth0; ip link set eth0 up; ip link set far up")
+	h, _, _ := hosttest.New(t)
+	n := &agentv1.Networking{Routes: []*agentv1.Route{{To: "10.9.0.0/16", Via: "10.0.0.9"}}}
+	sh(t, "ip route add 10.9.0.0/16 via 10.0.0.5")
+	for range 2 {
+		if err := New(state(n), &h)[0].Apply(t.Context()); err == nil {
+			t.Fatal("the machine's own route was displaced")
+		}
+	}
+	sh(t, "ip route del 10.9.0.0/16")
+	settle(t, &h, n)
+	for _, other := range []string{"10.9.0.0/16 via 10.0.0.5", "blackhole 10.9.0.0/16"} {
+		sh(t, "ip route replace "+other)
+		settle(t, &h, n, "+route 10.9.0.0/16 via 10.0.0.9")
+	}
+}

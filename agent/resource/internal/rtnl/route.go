@@ -54,13 +54,18 @@ func (r Route) metric() uint32 {
 }
 
 // AddRoute adds a route. It fails with EEXIST if another has the same destination and metric.
-func AddRoute(r Route) error {
+func AddRoute(r Route) error { return putRoute(r, netlink.RouteAdd) }
+
+// ReplaceRoute adds a route, in the place of any with the same destination and metric.
+func ReplaceRoute(r Route) error { return putRoute(r, netlink.RouteReplace) }
+
+func putRoute(r Route, put func(*netlink.Route) error) error {
 	request := r.request()
 	request.Protocol = unix.RTPROT_STATIC
 	if !r.Via.IsValid() && r.To.Addr().Is4() {
 		request.Scope = netlink.SCOPE_LINK
 	}
-	return failure(netlink.RouteAdd(request), "add route to "+r.To.String())
+	return failure(put(request), "add route to "+r.To.String())
 }
 
 // DeleteRoute removes a route, whatever its protocol and scope.
