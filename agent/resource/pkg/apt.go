@@ -140,6 +140,8 @@ func (a *apt) get(ctx context.Context, c *change, options ...string) error {
 func (a *apt) installArgs(c *change, options ...string) []string {
 	args := packager.Options(ownLock...)
 	args = append(args, "--no-install-recommends", "--allow-downgrades", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold")
+	// Only what is named changes: a name is no regular expression, and unused packages stay.
+	args = append(args, "-o", "APT::Cmd::Pattern-Only=true", "-o", "APT::Get::AutomaticRemove=false")
 	args = append(args, options...)
 	if len(c.blocked) > 0 {
 		// Packages that are not named keep their holds.
@@ -147,7 +149,11 @@ func (a *apt) installArgs(c *change, options ...string) []string {
 	}
 	args = append(args, "install")
 	for _, t := range c.install {
-		args = append(args, t.argument("="))
+		argument := t.argument("=")
+		if strings.HasSuffix(argument, "-") {
+			argument += "+" // apt-get would read the last character as an order to remove.
+		}
+		args = append(args, argument)
 	}
 	for _, name := range c.remove {
 		args = append(args, name+"-")

@@ -51,6 +51,27 @@ func TestDefaultReleaseInLowerCase(t *testing.T) {
 	}
 }
 
+func TestMistypedNameChangesNoOtherPackage(t *testing.T) {
+	h := withArchives(t)
+	mistype := func(name string) {
+		s := wantTool("")
+		s.Pool.Packages[0].Name = name
+		if err := New(s, h)[0].Apply(t.Context()); err == nil {
+			t.Errorf("%s was installed", name)
+		}
+	}
+	mistype("too.")
+	apply(t, h, wantTool("")) // It fails if tool is there already.
+	mistype("tool-")
+	read(t, h, "/opt/tool")
+}
+
+func TestAutomaticRemovalBlocksNoInstallation(t *testing.T) {
+	h := withArchives(t)
+	hosttest.Write(t, *h, "/etc/apt/apt.conf.d/tidy", "APT::Get::AutomaticRemove true;")
+	apply(t, h, wantTool(""))
+}
+
 func TestNewestVersionOfTheRepository(t *testing.T) {
 	h := withArchives(t)
 	apply(t, h, wantTool("stable"))
