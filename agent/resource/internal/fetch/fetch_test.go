@@ -221,3 +221,20 @@ func TestContentIsNotDecompressed(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRedirectWithASpaceInItsQuery(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("name") != "a b" {
+			http.Redirect(w, r, "/?name=a b", http.StatusFound)
+		}
+	}))
+	defer s.Close()
+	c, err := New(&agentv1.MachineComponent{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256(nil)
+	if _, err := c.Bytes(t.Context(), []string{s.URL}, sum[:], 100); err != nil {
+		t.Error(err)
+	}
+}

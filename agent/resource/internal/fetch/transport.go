@@ -51,6 +51,8 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 	}
 	// It would show the next server the previous URL's query, which may hold a signature.
 	next.Header.Del("Referer")
+	// net/url escapes a space in the path, but not in the query.
+	next.URL.RawQuery = strings.ReplaceAll(next.URL.RawQuery, " ", "%20")
 	return nil
 }
 
