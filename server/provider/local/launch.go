@@ -33,7 +33,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	lower, err := p.rootfs(ctx, release)
+	lower, err := p.Archive.Container(ctx, release)
 	if err := errors.Join(err, ctx.Err()); err != nil {
 		return provider.Instance{}, host.Unknown("cannot launch machine: %w", err)
 	}

@@ -2,7 +2,6 @@ package local
 
 import (
 	"context"
-	"path/filepath"
 
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
@@ -10,12 +9,7 @@ import (
 // Prepare returns the path of the default root file system, building it if needed. A build takes one to two minutes and reports to
 // Archive.Progress. Concurrent calls share one build, even across processes.
 func (p *Provider) Prepare(ctx context.Context) (string, error) {
-	return p.rootfs(ctx, rootfs.Default())
-}
-
-// rootfs is Prepare for a release.
-func (p *Provider) rootfs(ctx context.Context, release rootfs.Release) (string, error) {
-	return p.Archive.Build(ctx, filepath.Join(p.config.Archive.CacheDir, "rootfs"), rootfs.Container(release))
+	return p.Archive.Container(ctx, rootfs.Default())
 }
 
 // Run serves the networks until ctx ends, and starts machines again that were running: this restores everything after the host has

@@ -105,7 +105,7 @@ func localTest(t *testing.T) string {
 // containerTree is the root file system of the local provider's machines.
 func (s *stand) containerTree() string {
 	s.t.Helper()
-	tree, err := s.p.Archive.Build(s.t.Context(), filepath.Join(s.p.config.Archive.CacheDir, "rootfs"), rootfs.Container(rootfs.Default()))
+	tree, err := s.p.Archive.Container(s.t.Context(), rootfs.Default())
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -122,3 +122,8 @@ func (a *Archive) Build(ctx context.Context, dir string, recipe rootfs.Recipe) (
 	serving.Wait()
 	return path, err
 }
+
+// Container is Build for the system containers of a release, in the host's cache.
+func (a *Archive) Container(ctx context.Context, release rootfs.Release) (string, error) {
+	return a.Build(ctx, filepath.Join(a.config.CacheDir, "rootfs"), rootfs.Container(release))
+}

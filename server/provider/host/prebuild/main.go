@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 
 	"github.com/provisionr/provisionr/server/provider/host/archive"
@@ -18,8 +17,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	config := archive.Config{CacheDir: os.Getenv("PROVISIONR_CACHE"), Progress: func(line string) { fmt.Println(line) }}
-	config.Complete(nil)
-	if _, err := archive.Open(config).Build(ctx, filepath.Join(config.CacheDir, "rootfs"), rootfs.Container(rootfs.Default())); err != nil {
+	if _, err := archive.Open(config).Container(ctx, rootfs.Default()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
