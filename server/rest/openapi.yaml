@@ -855,6 +855,45 @@ paths:
       tags:
         - Machine
       x-role: admin
+  /v1/machines/{name}:hold:
+    post:
+      description: HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
+      operationId: HoldMachine
+      parameters:
+        - example: web-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/IfMatch'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/HoldMachineBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Machine'
+          description: Success.
+          headers:
+            ETag:
+              description: The object's version, for If-Match.
+              required: true
+              schema:
+                type: string
+      tags:
+        - Machine
+      x-role: operator
   /v1/machines/{name}:reboot:
     post:
       description: RebootMachine reboots a machine if its pool's safety limits allow it.
@@ -2262,6 +2301,30 @@ paths:
       tags:
         - Cluster
       x-role: admin
+  /v1/server/test-notice:
+    post:
+      description: Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+      operationId: SendTestNotice
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SendTestNoticeBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SendTestNoticeResponse'
+          description: Success.
+      tags:
+        - Cluster
+      x-role: operator
   /v1/session:
     get:
       description: GetSession returns who the caller is and what the caller may do.
@@ -2901,6 +2964,11 @@ paths:
             anyOf:
               - $ref: '#/components/schemas/Consistency'
               - type: integer
+        - description: Leaves out the output of commands, which makes the call cheaper.
+          in: query
+          name: omitOutput
+          schema:
+            type: boolean
       responses:
         4XX:
           $ref: '#/components/responses/Problem'
@@ -2943,6 +3011,63 @@ paths:
           description: 'A stream of lines, each {"result": WorkflowFile}. If it fails, the last is {"error": {"code": GRPC-CODE, "message": TEXT}}.'
           x-itemSchema:
             $ref: '#/components/schemas/WorkflowFile'
+      tags:
+        - Workflow
+      x-role: operator
+  /v1/workflow-runs/{name}/output:
+    get:
+      description: GetWorkflowOutput streams what a run's commands have printed, with secrets masked. It requires the workflow's role.
+      operationId: GetWorkflowOutput
+      parameters:
+        - description: The run.
+          example: restart-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: Only the output of this step.
+          in: query
+          name: step
+          schema:
+            type: string
+        - description: Only the output of this machine.
+          in: query
+          name: machine
+          schema:
+            type: string
+        - description: Keeps sending until the run ends.
+          in: query
+          name: follow
+          schema:
+            type: boolean
+        - description: 'Sends at most this many of the last bytes that each command has printed so far. Default: all.'
+          in: query
+          name: tail
+          schema:
+            pattern: ^-?[0-9]+$
+            type: string
+        - description: 'Continues an earlier call: for each log, the last offset received.'
+          explode: true
+          in: query
+          name: offsets
+          schema:
+            additionalProperties:
+              pattern: ^-?[0-9]+$
+              type: string
+            type: object
+          style: deepObject
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json: {}
+          description: 'A stream of lines, each {"result": WorkflowOutput}. If it fails, the last is {"error": {"code": GRPC-CODE, "message": TEXT}}.'
+          x-itemSchema:
+            $ref: '#/components/schemas/WorkflowOutput'
       tags:
         - Workflow
       x-role: operator
@@ -3174,6 +3299,45 @@ paths:
               schema:
                 $ref: '#/components/schemas/RunWorkflowResponse'
           description: Success.
+      tags:
+        - Workflow
+      x-role: operator
+  /v1/workflows/{name}:steer:
+    post:
+      description: SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges the failure of its triggered runs.
+      operationId: SteerWorkflow
+      parameters:
+        - example: restart
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/IfMatch'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SteerWorkflowBody'
+        required: true
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Workflow'
+          description: Success.
+          headers:
+            ETag:
+              description: The object's version, for If-Match.
+              required: true
+              schema:
+                type: string
       tags:
         - Workflow
       x-role: operator
@@ -4314,6 +4478,93 @@ components:
         - generation
         - effects
       type: object
+    ChangeInput:
+      additionalProperties: false
+      description: Change describes a planned or applied change to one object.
+      properties:
+        action:
+          description: One of create, update, delete or none; for machines, also replace.
+          type:
+            - string
+            - "null"
+        effects:
+          description: What changes on machines although their own spec does not, such as a file of another pool that lists this one's members.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        errors:
+          description: Why the provider cannot carry out the change. Apply fails if there are any errors.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        fields:
+          items:
+            $ref: '#/components/schemas/FieldChangeInput'
+          type:
+            - array
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: 'For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.'
+        interrupts:
+          description: The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a time; or why no prediction is available.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        kind:
+          type:
+            - string
+            - "null"
+        losses:
+          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show these first.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        machines:
+          description: The effects on the pool's machines, one per line, for example "create web-1".
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        name:
+          type:
+            - string
+            - "null"
+        outlook:
+          description: What the pool's lifetimes, jobs and automatic scaling will do later, one sentence each.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        provider:
+          description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        warnings:
+          description: Warnings to review before confirming.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+      type: object
     Check:
       description: Check is a health check for a machine or a whole pool. It appears as the proof check.NAME, and it also runs before and after a rollout interrupts each machine. Set exactly one of command, tcp, http and dns.
       properties:
@@ -4886,11 +5137,26 @@ components:
           items:
             $ref: '#/components/schemas/CollectedFile'
           type: array
+        log:
+          description: Identifies the command's output, which is stored outside the run's record.
+          type: string
         output:
-          description: The last 16 KiB of standard output and standard error.
+          description: The last 16 KiB of standard output and standard error. GetWorkflowOutput has all of it.
+          type: string
+        printed:
+          description: How many bytes the command printed.
+          pattern: ^-?[0-9]+$
           type: string
         started:
           format: date-time
+          type: string
+        stdout:
+          contentEncoding: base64
+          description: The end of standard output, if a later step reads it.
+          type: string
+        stdoutCut:
+          description: How many bytes of standard output precede that end.
+          pattern: ^-?[0-9]+$
           type: string
       required:
         - command
@@ -4898,6 +5164,10 @@ components:
         - output
         - error
         - files
+        - log
+        - printed
+        - stdout
+        - stdoutCut
       type: object
     CommandResultInput:
       additionalProperties: false
@@ -4927,16 +5197,41 @@ components:
           type:
             - array
             - "null"
-        output:
-          description: The last 16 KiB of standard output and standard error.
+        log:
+          description: Identifies the command's output, which is stored outside the run's record.
           type:
             - string
             - "null"
+        output:
+          description: The last 16 KiB of standard output and standard error. GetWorkflowOutput has all of it.
+          type:
+            - string
+            - "null"
+        printed:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: How many bytes the command printed.
         started:
           format: date-time
           type:
             - string
             - "null"
+        stdout:
+          contentEncoding: base64
+          description: The end of standard output, if a later step reads it.
+          type:
+            - string
+            - "null"
+        stdoutCut:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: How many bytes of standard output precede that end.
       type: object
     Consistency:
       description: Consistency selects how up to date a read must be.
@@ -5675,7 +5970,7 @@ components:
             - string
             - "null"
         timeout:
-          description: 'The command''s process group is killed after this time. Default: 60s.'
+          description: 'All processes of the command are ended after this time. Default: 60s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -5967,6 +6262,30 @@ components:
         - before
         - after
         - diff
+      type: object
+    FieldChangeInput:
+      additionalProperties: false
+      description: FieldChange is a change to one spec field, identified by its path in the manifest.
+      properties:
+        after:
+          description: The whole value after the change.
+          type:
+            - string
+            - "null"
+        before:
+          description: The whole value before the change. A list's items are joined with commas; a list of objects shows its order by their names.
+          type:
+            - string
+            - "null"
+        diff:
+          description: 'For a text of several lines or a long list: the hunks of a unified diff. A list has one item per line.'
+          type:
+            - string
+            - "null"
+        path:
+          type:
+            - string
+            - "null"
       type: object
     File:
       description: File is a regular file, a directory, a symbolic link, or a path that must not exist.
@@ -6468,14 +6787,20 @@ components:
         expires:
           format: date-time
           type: string
+        plan:
+          description: Exactly what the run has left to do. Only those who may answer or read the run's output see it.
+          items:
+            $ref: '#/components/schemas/StepPlan'
+          type: array
         shown:
-          description: 'What approvers see: the message and the remaining steps. A change voids earlier answers.'
+          description: 'What approvers see: the message, a line for each remaining step, and the plan''s fingerprint. A change voids earlier answers.'
           items:
             type: string
           type: array
       required:
         - shown
         - answers
+        - plan
       type: object
     GateInput:
       additionalProperties: false
@@ -6501,8 +6826,15 @@ components:
           type:
             - string
             - "null"
+        plan:
+          description: Exactly what the run has left to do. Only those who may answer or read the run's output see it.
+          items:
+            $ref: '#/components/schemas/StepPlanInput'
+          type:
+            - array
+            - "null"
         shown:
-          description: 'What approvers see: the message and the remaining steps. A change voids earlier answers.'
+          description: 'What approvers see: the message, a line for each remaining step, and the plan''s fingerprint. A change voids earlier answers.'
           items:
             type: string
           type:
@@ -6866,11 +7198,83 @@ components:
             - "null"
           uniqueItems: true
       type: object
+    Hold:
+      description: Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
+      properties:
+        by:
+          type: string
+        reason:
+          type: string
+        since:
+          format: date-time
+          type: string
+        until:
+          description: When it ends by itself.
+          format: date-time
+          type: string
+      required:
+        - reason
+        - by
+      type: object
+    HoldInput:
+      additionalProperties: false
+      description: Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
+      properties:
+        by:
+          type:
+            - string
+            - "null"
+        reason:
+          type:
+            - string
+            - "null"
+        since:
+          format: date-time
+          type:
+            - string
+            - "null"
+        until:
+          description: When it ends by itself.
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
+    HoldMachineBody:
+      additionalProperties: false
+      properties:
+        duration:
+          description: 'How long the hold lasts from now, at most 7 days. Default: 1h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        force:
+          description: Holds the machine even if its pool's safety limits allow no further machine out of service.
+          type:
+            - boolean
+            - "null"
+        reason:
+          description: Required, except to release.
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        release:
+          description: Ends the hold.
+          type:
+            - boolean
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
     HttpCall:
       description: HttpCall is an HTTP request. A status below 400 is a success, and the response body is the step's output.
       properties:
         body:
-          description: The request body. A template.
+          description: The request body. A template. Parameters and outputs are escaped in JSON, which is the default content type, in XML and in forms.
           type: string
         headers:
           additionalProperties:
@@ -6898,7 +7302,7 @@ components:
       description: HttpCall is an HTTP request. A status below 400 is a success, and the response body is the step's output.
       properties:
         body:
-          description: The request body. A template.
+          description: The request body. A template. Parameters and outputs are escaped in JSON, which is the default content type, in XML and in forms.
           maxLength: 65536
           type:
             - string
@@ -8159,6 +8563,9 @@ components:
         failure:
           $ref: '#/components/schemas/Failure'
           description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
+        hold:
+          $ref: '#/components/schemas/Hold'
+          description: Set while a person holds the machine for maintenance.
         job:
           $ref: '#/components/schemas/JobStatus'
           description: Whether the machine is running a job. Set only in pools with spec.jobs.
@@ -8321,6 +8728,11 @@ components:
             - $ref: '#/components/schemas/FailureInput'
             - type: "null"
           description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
+        hold:
+          anyOf:
+            - $ref: '#/components/schemas/HoldInput'
+            - type: "null"
+          description: Set while a person holds the machine for maintenance.
         job:
           anyOf:
             - $ref: '#/components/schemas/JobStatusInput'
@@ -8474,7 +8886,7 @@ components:
             type: string
           type: array
         script:
-          description: 'A script for /bin/sh -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
           type: string
         secrets:
           additionalProperties:
@@ -8482,7 +8894,7 @@ components:
           description: Maps environment variables of run or script to the names of secrets (templates). Their values are redacted from the output.
           type: object
         timeout:
-          description: 'The time limit of each attempt. A command that exceeds it is killed with its child processes. Default: 5m, or 20m for an action.'
+          description: 'The time limit of each attempt. All processes of a command that exceeds it get SIGTERM, and SIGKILL ten seconds later. Default: 5m, or 20m for an action.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         wait:
@@ -8540,7 +8952,7 @@ components:
             - array
             - "null"
         script:
-          description: 'A script for /bin/sh -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.'
           maxLength: 65536
           type:
             - string
@@ -8554,7 +8966,7 @@ components:
             - object
             - "null"
         timeout:
-          description: 'The time limit of each attempt. A command that exceeds it is killed with its child processes. Default: 5m, or 20m for an action.'
+          description: 'The time limit of each attempt. All processes of a command that exceeds it get SIGTERM, and SIGKILL ten seconds later. Default: 5m, or 20m for an action.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -8612,7 +9024,7 @@ components:
             $ref: '#/components/schemas/MachineStep'
           type: array
         waves:
-          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec.'
+          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec. In waves, the agent repairs nothing while the machine''s commands run, so they can stop a service.'
           items:
             type: string
           type: array
@@ -8709,7 +9121,7 @@ components:
             - array
             - "null"
         waves:
-          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec.'
+          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec. In waves, the agent repairs nothing while the machine''s commands run, so they can stop a service.'
           items:
             pattern: ^([1-9][0-9]{0,4}|[1-9][0-9]?%|100%)$
             type: string
@@ -9323,6 +9735,27 @@ components:
       required:
         - kind
         - message
+      type: object
+    NoticeDelivery:
+      description: NoticeDelivery is what became of a notice at one target.
+      properties:
+        error:
+          description: Why the target did not accept it. Empty if it did.
+          type: string
+        format:
+          description: The format of the message, for example teams or smtp.
+          type: string
+        hint:
+          description: What to do about the error, or what acceptance does not prove.
+          type: string
+        target:
+          description: The target, without its credentials.
+          type: string
+      required:
+        - target
+        - format
+        - error
+        - hint
       type: object
     NoticeInput:
       additionalProperties: false
@@ -10091,6 +10524,90 @@ components:
           description: The state version that the plan is based on.
       required:
         - changes
+      type: object
+    PlannedAction:
+      description: PlannedAction is one command, script, request, manifest, action or wait.
+      properties:
+        environment:
+          description: The variables that a command gets, as NAME=VALUE. Secrets appear by name.
+          items:
+            type: string
+          type: array
+        kind:
+          description: One of run, script, action, wait, last, call, tell, apply and rundeck.
+          type: string
+        machines:
+          description: The machines that this text is for. Empty if it is the same for all.
+          items:
+            type: string
+          type: array
+        settings:
+          description: Its time limit, retries and collected files, in words.
+          type: string
+        text:
+          description: The whole text.
+          type: string
+      required:
+        - kind
+        - text
+        - machines
+        - environment
+        - settings
+      type: object
+    PlannedActionInput:
+      additionalProperties: false
+      description: PlannedAction is one command, script, request, manifest, action or wait.
+      properties:
+        environment:
+          description: The variables that a command gets, as NAME=VALUE. Secrets appear by name.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        kind:
+          description: One of run, script, action, wait, last, call, tell, apply and rundeck.
+          type:
+            - string
+            - "null"
+        machines:
+          description: The machines that this text is for. Empty if it is the same for all.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        settings:
+          description: Its time limit, retries and collected files, in words.
+          type:
+            - string
+            - "null"
+        text:
+          description: The whole text.
+          type:
+            - string
+            - "null"
+      type: object
+    PlannedWave:
+      description: PlannedWave names the machines that work at the same time.
+      properties:
+        machines:
+          items:
+            type: string
+          type: array
+      required:
+        - machines
+      type: object
+    PlannedWaveInput:
+      additionalProperties: false
+      description: PlannedWave names the machines that work at the same time.
+      properties:
+        machines:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
       type: object
     Pool:
       description: Pool is a set of machines that all match one set of assumptions.
@@ -12570,6 +13087,11 @@ components:
       type: object
     RunWorkflowResponse:
       properties:
+        plan:
+          description: In a dry run, exactly what each step would do.
+          items:
+            $ref: '#/components/schemas/StepPlan'
+          type: array
         run:
           $ref: '#/components/schemas/WorkflowRun'
         started:
@@ -12583,6 +13105,7 @@ components:
       required:
         - started
         - steps
+        - plan
       type: object
     RundeckJob:
       description: RundeckJob runs a job on a Rundeck server. The last 50 lines of its log are the step's output.
@@ -13142,6 +13665,23 @@ components:
           type:
             - array
             - "null"
+      type: object
+    SendTestNoticeBody:
+      additionalProperties: false
+      properties: {}
+      type: object
+    SendTestNoticeResponse:
+      properties:
+        deliveries:
+          items:
+            $ref: '#/components/schemas/NoticeDelivery'
+          type: array
+        server:
+          description: The server that sent it.
+          type: string
+      required:
+        - server
+        - deliveries
       type: object
     Service:
       description: Service is a systemd unit.
@@ -14001,6 +14541,34 @@ components:
         - changed
         - message
       type: object
+    SteerWorkflowBody:
+      additionalProperties: false
+      properties:
+        action:
+          description: One of suspend, resume and acknowledge.
+          enum:
+            - suspend
+            - resume
+            - acknowledge
+          type: string
+        duration:
+          description: 'How long to suspend the schedules. Default: until they are resumed.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        reason:
+          maxLength: 1024
+          type:
+            - string
+            - "null"
+        requestId:
+          type:
+            - string
+            - "null"
+      required:
+        - action
+      type: object
     SteerWorkflowRunBody:
       additionalProperties: false
       properties:
@@ -14059,6 +14627,143 @@ components:
             - integer
             - "null"
       type: object
+    StepPlan:
+      description: StepPlan is what a step will do, with its templates rendered.
+      properties:
+        actions:
+          description: What the step does, in order.
+          items:
+            $ref: '#/components/schemas/PlannedAction'
+          type: array
+        changes:
+          description: The plan of an apply or scale step.
+          items:
+            $ref: '#/components/schemas/Change'
+          type: array
+        fingerprint:
+          description: A hash of what is compared when the step begins. If it differs then, the run asks again.
+          type: string
+        name:
+          type: string
+        notes:
+          description: What cannot be known before the step begins, such as the output of an earlier step, and what else approvers should know.
+          items:
+            type: string
+          type: array
+        step:
+          description: The index in spec.steps.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        steps:
+          description: The steps of the workflow that it runs.
+          items:
+            $ref: '#/components/schemas/StepPlan'
+          type: array
+        summary:
+          description: The step in one line.
+          type: string
+        undo:
+          description: What it does if the run ends without success.
+          items:
+            $ref: '#/components/schemas/PlannedAction'
+          type: array
+        user:
+          description: The account that runs its commands, or the user in whose name it changes pools.
+          type: string
+        waves:
+          description: The machines, wave by wave.
+          items:
+            $ref: '#/components/schemas/PlannedWave'
+          type: array
+      required:
+        - step
+        - name
+        - summary
+        - user
+        - waves
+        - actions
+        - undo
+        - changes
+        - steps
+        - notes
+        - fingerprint
+      type: object
+    StepPlanInput:
+      additionalProperties: false
+      description: StepPlan is what a step will do, with its templates rendered.
+      properties:
+        actions:
+          description: What the step does, in order.
+          items:
+            $ref: '#/components/schemas/PlannedActionInput'
+          type:
+            - array
+            - "null"
+        changes:
+          description: The plan of an apply or scale step.
+          items:
+            $ref: '#/components/schemas/ChangeInput'
+          type:
+            - array
+            - "null"
+        fingerprint:
+          description: A hash of what is compared when the step begins. If it differs then, the run asks again.
+          type:
+            - string
+            - "null"
+        name:
+          type:
+            - string
+            - "null"
+        notes:
+          description: What cannot be known before the step begins, such as the output of an earlier step, and what else approvers should know.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        step:
+          description: The index in spec.steps.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        steps:
+          description: The steps of the workflow that it runs.
+          items:
+            $ref: '#/components/schemas/StepPlanInput'
+          type:
+            - array
+            - "null"
+        summary:
+          description: The step in one line.
+          type:
+            - string
+            - "null"
+        undo:
+          description: What it does if the run ends without success.
+          items:
+            $ref: '#/components/schemas/PlannedActionInput'
+          type:
+            - array
+            - "null"
+        user:
+          description: The account that runs its commands, or the user in whose name it changes pools.
+          type:
+            - string
+            - "null"
+        waves:
+          description: The machines, wave by wave.
+          items:
+            $ref: '#/components/schemas/PlannedWaveInput'
+          type:
+            - array
+            - "null"
+      type: object
     StepRun:
       description: StepRun is the progress of a step.
       properties:
@@ -14087,6 +14792,9 @@ components:
           type: string
         output:
           type: string
+        outputProblem:
+          description: Why later steps cannot read the output whole, if they cannot.
+          type: string
         reason:
           type: string
         started:
@@ -14104,6 +14812,11 @@ components:
         undoes:
           description: True if this runs the step's undo.
           type: boolean
+        warnings:
+          description: What may not have been meant, such as a condition that is neither true nor false.
+          items:
+            type: string
+          type: array
         wave:
           description: The current wave, from 1.
           format: int64
@@ -14121,6 +14834,8 @@ components:
         - machines
         - wave
         - handle
+        - warnings
+        - outputProblem
       type: object
     StepRunInput:
       additionalProperties: false
@@ -14167,6 +14882,11 @@ components:
           type:
             - string
             - "null"
+        outputProblem:
+          description: Why later steps cannot read the output whole, if they cannot.
+          type:
+            - string
+            - "null"
         reason:
           type:
             - string
@@ -14193,6 +14913,13 @@ components:
           description: True if this runs the step's undo.
           type:
             - boolean
+            - "null"
+        warnings:
+          description: What may not have been meant, such as a condition that is neither true nor false.
+          items:
+            type: string
+          type:
+            - array
             - "null"
         wave:
           description: The current wave, from 1.
@@ -14236,6 +14963,48 @@ components:
             - "null"
       required:
         - name
+      type: object
+    Suspension:
+      description: Suspension records who suspended a workflow's schedules.
+      properties:
+        by:
+          type: string
+        reason:
+          type: string
+        since:
+          format: date-time
+          type: string
+        until:
+          description: When the schedules resume by themselves. Unset if they do not.
+          format: date-time
+          type: string
+      required:
+        - reason
+        - by
+      type: object
+    SuspensionInput:
+      additionalProperties: false
+      description: Suspension records who suspended a workflow's schedules.
+      properties:
+        by:
+          type:
+            - string
+            - "null"
+        reason:
+          type:
+            - string
+            - "null"
+        since:
+          format: date-time
+          type:
+            - string
+            - "null"
+        until:
+          description: When the schedules resume by themselves. Unset if they do not.
+          format: date-time
+          type:
+            - string
+            - "null"
       type: object
     Swap:
       description: Swap is a swap file.
@@ -14501,6 +15270,74 @@ components:
           type: string
       required:
         - leader
+      type: object
+    TriggerFailure:
+      description: TriggerFailure describes the failures of runs that nobody was watching.
+      properties:
+        cause:
+          description: The trigger of the latest, as in WorkflowRun.cause.
+          type: string
+        count:
+          description: How many failed in a row.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        lastTime:
+          format: date-time
+          type: string
+        reason:
+          type: string
+        run:
+          description: The latest run that failed. Empty if none could start.
+          type: string
+        since:
+          description: When the first and the latest of them failed.
+          format: date-time
+          type: string
+      required:
+        - run
+        - reason
+        - count
+        - cause
+      type: object
+    TriggerFailureInput:
+      additionalProperties: false
+      description: TriggerFailure describes the failures of runs that nobody was watching.
+      properties:
+        cause:
+          description: The trigger of the latest, as in WorkflowRun.cause.
+          type:
+            - string
+            - "null"
+        count:
+          description: How many failed in a row.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        lastTime:
+          format: date-time
+          type:
+            - string
+            - "null"
+        reason:
+          type:
+            - string
+            - "null"
+        run:
+          description: The latest run that failed. Empty if none could start.
+          type:
+            - string
+            - "null"
+        since:
+          description: When the first and the latest of them failed.
+          format: date-time
+          type:
+            - string
+            - "null"
       type: object
     TriggerFiring:
       description: TriggerFiring records that a trigger started a run.
@@ -15516,6 +16353,48 @@ components:
         - metadata
         - spec
       type: object
+    WorkflowOutput:
+      description: WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set and the last has ended.
+      properties:
+        command:
+          type: string
+        data:
+          contentEncoding: base64
+          type: string
+        ended:
+          type: boolean
+        log:
+          description: Identifies the command, as CommandResult.log does.
+          type: string
+        machine:
+          type: string
+        missing:
+          description: Why output is missing here, if it is.
+          type: string
+        offset:
+          description: Where to continue after this piece.
+          pattern: ^-?[0-9]+$
+          type: string
+        stderr:
+          description: True if data is from standard error.
+          type: boolean
+        step:
+          type: string
+        undoes:
+          description: True in the step's undo.
+          type: boolean
+      required:
+        - step
+        - undoes
+        - machine
+        - log
+        - command
+        - data
+        - stderr
+        - offset
+        - missing
+        - ended
+      type: object
     WorkflowParameter:
       description: WorkflowParameter declares a value that a run is started with.
       properties:
@@ -15525,7 +16404,7 @@ components:
             type: string
           type: array
         default:
-          description: The value if none is given. A parameter without a default is required.
+          description: The value if none is given; for a secret, the name of a stored secret. A parameter without a default is required.
           type: string
         description:
           description: What the value means.
@@ -15534,7 +16413,7 @@ components:
           description: Templates read the value as .Params.NAME, scripts as $PARAM_NAME.
           type: string
         type:
-          description: 'One of text, number, pool and machine. A pool or machine must exist. Default: text.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text.'
           type: string
       required:
         - name
@@ -15556,7 +16435,7 @@ components:
             - array
             - "null"
         default:
-          description: The value if none is given. A parameter without a default is required.
+          description: The value if none is given; for a secret, the name of a stored secret. A parameter without a default is required.
           maxLength: 4096
           type:
             - string
@@ -15578,11 +16457,13 @@ components:
                 - ""
                 - text
                 - number
+                - boolean
+                - secret
                 - pool
                 - machine
               type: string
             - type: "null"
-          description: 'One of text, number, pool and machine. A pool or machine must exist. Default: text.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text.'
       required:
         - name
       type: object
@@ -15611,6 +16492,7 @@ components:
         parameters:
           additionalProperties:
             type: string
+          description: A secret parameter has the name of the secret that holds its value.
           type: object
         parent:
           description: The run whose workflow step started this one, if any.
@@ -15701,6 +16583,7 @@ components:
         parameters:
           additionalProperties:
             type: string
+          description: A secret parameter has the name of the secret that holds its value.
           type:
             - object
             - "null"
@@ -15840,6 +16723,9 @@ components:
     WorkflowStatus:
       description: WorkflowStatus records a workflow's runs and triggers.
       properties:
+        failure:
+          $ref: '#/components/schemas/TriggerFailure'
+          description: Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
         firings:
           description: The latest firing of each trigger that has fired.
           items:
@@ -15857,6 +16743,9 @@ components:
           description: The time up to which schedules were handled.
           format: date-time
           type: string
+        suspension:
+          $ref: '#/components/schemas/Suspension'
+          description: Set while the workflow's schedules start no runs.
       required:
         - runs
         - seenEvent
@@ -15866,6 +16755,11 @@ components:
       additionalProperties: false
       description: WorkflowStatus records a workflow's runs and triggers.
       properties:
+        failure:
+          anyOf:
+            - $ref: '#/components/schemas/TriggerFailureInput'
+            - type: "null"
+          description: Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
         firings:
           description: The latest firing of each trigger that has fired.
           items:
@@ -15893,12 +16787,17 @@ components:
           type:
             - string
             - "null"
+        suspension:
+          anyOf:
+            - $ref: '#/components/schemas/SuspensionInput'
+            - type: "null"
+          description: Set while the workflow's schedules start no runs.
       type: object
     WorkflowStep:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready.
+          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
           type: string
         approve:
           $ref: '#/components/schemas/Approval'
@@ -15907,7 +16806,7 @@ components:
           $ref: '#/components/schemas/HttpCall'
           description: Sends an HTTP request.
         if:
-          description: A template. The step is skipped if it renders as empty, false or 0.
+          description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
           type: string
         machines:
           $ref: '#/components/schemas/MachineWork'
@@ -15949,7 +16848,7 @@ components:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready.
+          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
           maxLength: 65536
           type:
             - string
@@ -15965,7 +16864,7 @@ components:
             - type: "null"
           description: Sends an HTTP request.
         if:
-          description: A template. The step is skipped if it renders as empty, false or 0.
+          description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
           maxLength: 1024
           type:
             - string
@@ -16040,7 +16939,7 @@ components:
           description: Limits the trigger to events of this pool.
           type: string
         schedule:
-          description: 'Five fields as in crontab(5): minute, hour, day of month, month, day of week. Missed times are reported and not made up for.'
+          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not made up for.'
           type: string
         timezone:
           description: 'The time zone of the schedule, for example Europe/Berlin. Default: UTC.'
@@ -16078,7 +16977,7 @@ components:
             - string
             - "null"
         schedule:
-          description: 'Five fields as in crontab(5): minute, hour, day of month, month, day of week. Missed times are reported and not made up for.'
+          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not made up for.'
           maxLength: 255
           type:
             - string

@@ -317,7 +317,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86, 0}
 }
 
 type ConfirmRequest struct {
@@ -1655,6 +1655,7 @@ type Ask struct {
 	//	*Ask_Reboot
 	//	*Ask_Examine
 	//	*Ask_Task
+	//	*Ask_ReadOutput
 	//	*Ask_Measure
 	Kind          isAsk_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
@@ -1768,6 +1769,15 @@ func (x *Ask) GetTask() *Task {
 	return nil
 }
 
+func (x *Ask) GetReadOutput() *ReadOutput {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_ReadOutput); ok {
+			return x.ReadOutput
+		}
+	}
+	return nil
+}
+
 func (x *Ask) GetMeasure() *Measure {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_Measure); ok {
@@ -1809,6 +1819,10 @@ type Ask_Task struct {
 	Task *Task `protobuf:"bytes,7,opt,name=task,proto3,oneof"`
 }
 
+type Ask_ReadOutput struct {
+	ReadOutput *ReadOutput `protobuf:"bytes,8,opt,name=read_output,json=readOutput,proto3,oneof"`
+}
+
 type Ask_Measure struct {
 	Measure *Measure `protobuf:"bytes,20,opt,name=measure,proto3,oneof"`
 }
@@ -1827,6 +1841,8 @@ func (*Ask_Examine) isAsk_Kind() {}
 
 func (*Ask_Task) isAsk_Kind() {}
 
+func (*Ask_ReadOutput) isAsk_Kind() {}
+
 func (*Ask_Measure) isAsk_Kind() {}
 
 type Answer struct {
@@ -1841,6 +1857,7 @@ type Answer struct {
 	//	*Answer_Resources
 	//	*Answer_Examination
 	//	*Answer_Task
+	//	*Answer_Output
 	//	*Answer_Measurement
 	Kind          isAnswer_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
@@ -1943,6 +1960,15 @@ func (x *Answer) GetTask() *TaskResult {
 	return nil
 }
 
+func (x *Answer) GetOutput() *OutputPart {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Output); ok {
+			return x.Output
+		}
+	}
+	return nil
+}
+
 func (x *Answer) GetMeasurement() *Measurement {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Measurement); ok {
@@ -1977,6 +2003,10 @@ type Answer_Task struct {
 	Task *TaskResult `protobuf:"bytes,6,opt,name=task,proto3,oneof"`
 }
 
+type Answer_Output struct {
+	Output *OutputPart `protobuf:"bytes,7,opt,name=output,proto3,oneof"`
+}
+
 type Answer_Measurement struct {
 	Measurement *Measurement `protobuf:"bytes,20,opt,name=measurement,proto3,oneof"`
 }
@@ -1990,6 +2020,8 @@ func (*Answer_Resources) isAnswer_Kind() {}
 func (*Answer_Examination) isAnswer_Kind() {}
 
 func (*Answer_Task) isAnswer_Kind() {}
+
+func (*Answer_Output) isAnswer_Kind() {}
 
 func (*Answer_Measurement) isAnswer_Kind() {}
 
@@ -2604,7 +2636,11 @@ type Task struct {
 	// How long the agent may delay its answer while the command is running.
 	Wait *durationpb.Duration `protobuf:"bytes,7,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Stop the command if it is running, and never start it.
-	Cancel        bool `protobuf:"varint,8,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel bool `protobuf:"varint,8,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// The variables in environment that hold secrets, each with the name that replaces its value in the output.
+	Secrets map[string]string `protobuf:"bytes,9,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Start the command only once Desired.hold is in force.
+	Held          bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2695,6 +2731,20 @@ func (x *Task) GetCancel() bool {
 	return false
 }
 
+func (x *Task) GetSecrets() map[string]string {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *Task) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
 type TaskResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of running, ended or unknown (the agent stopped while the command was running).
@@ -2703,10 +2753,18 @@ type TaskResult struct {
 	// The tail of the combined standard output and standard error.
 	Output []byte `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
 	// Why the command could not start or was stopped.
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	Files         []*TaskFile            `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
-	Started       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
-	Ended         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
+	Error   string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Files   []*TaskFile            `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
+	Ended   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
+	// True if the agent has a log of the output for ReadOutput, and sets the following fields. Agents of 0.2.0 do not.
+	Logged bool `protobuf:"varint,8,opt,name=logged,proto3" json:"logged,omitempty"`
+	// How many bytes the command printed.
+	Printed uint64 `protobuf:"varint,9,opt,name=printed,proto3" json:"printed,omitempty"`
+	// The tail of standard output alone.
+	Stdout []byte `protobuf:"bytes,10,opt,name=stdout,proto3" json:"stdout,omitempty"`
+	// How many bytes of standard output precede that tail.
+	StdoutCut     uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2790,6 +2848,259 @@ func (x *TaskResult) GetEnded() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TaskResult) GetLogged() bool {
+	if x != nil {
+		return x.Logged
+	}
+	return false
+}
+
+func (x *TaskResult) GetPrinted() uint64 {
+	if x != nil {
+		return x.Printed
+	}
+	return 0
+}
+
+func (x *TaskResult) GetStdout() []byte {
+	if x != nil {
+		return x.Stdout
+	}
+	return nil
+}
+
+func (x *TaskResult) GetStdoutCut() uint64 {
+	if x != nil {
+		return x.StdoutCut
+	}
+	return 0
+}
+
+// ReadOutput asks for a part of a task's log, in which secrets are masked.
+type ReadOutput struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task's ID.
+	Task string `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
+	// 0, or OutputPart.next of an earlier answer.
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// How long the agent may delay its answer while the task has not begun or has printed nothing more.
+	Wait *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	// If set, skip all but about this many bytes at the end of the log.
+	Tail          uint64 `protobuf:"varint,4,opt,name=tail,proto3" json:"tail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadOutput) Reset() {
+	*x = ReadOutput{}
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadOutput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadOutput) ProtoMessage() {}
+
+func (x *ReadOutput) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
+func (*ReadOutput) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ReadOutput) GetTask() string {
+	if x != nil {
+		return x.Task
+	}
+	return ""
+}
+
+func (x *ReadOutput) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ReadOutput) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *ReadOutput) GetTail() uint64 {
+	if x != nil {
+		return x.Tail
+	}
+	return 0
+}
+
+// OutputPart is a part of a task's log.
+type OutputPart struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Chunks []*OutputChunk         `protobuf:"bytes,1,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	// The offset after the last chunk.
+	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	// True if the log ends here.
+	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	// True if there is no such log: the task has not begun, or its log was deleted.
+	Absent bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
+	// The offset of the first chunk.
+	Offset        uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutputPart) Reset() {
+	*x = OutputPart{}
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutputPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutputPart) ProtoMessage() {}
+
+func (x *OutputPart) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
+func (*OutputPart) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *OutputPart) GetChunks() []*OutputChunk {
+	if x != nil {
+		return x.Chunks
+	}
+	return nil
+}
+
+func (x *OutputPart) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *OutputPart) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *OutputPart) GetAbsent() bool {
+	if x != nil {
+		return x.Absent
+	}
+	return false
+}
+
+func (x *OutputPart) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// OutputChunk is one record of a log, which is a sequence of them, each preceded by its length.
+type OutputChunk struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Data   []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Stderr bool                   `protobuf:"varint,2,opt,name=stderr,proto3" json:"stderr,omitempty"`
+	// How many bytes were dropped before this chunk, because the log was full.
+	Dropped uint64 `protobuf:"varint,3,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// Set in the last record, which has no data.
+	End           bool `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutputChunk) Reset() {
+	*x = OutputChunk{}
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutputChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutputChunk) ProtoMessage() {}
+
+func (x *OutputChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
+func (*OutputChunk) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *OutputChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *OutputChunk) GetStderr() bool {
+	if x != nil {
+		return x.Stderr
+	}
+	return false
+}
+
+func (x *OutputChunk) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *OutputChunk) GetEnd() bool {
+	if x != nil {
+		return x.End
+	}
+	return false
+}
+
 type TaskFile struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -2802,7 +3113,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +3125,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +3138,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -2870,7 +3181,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +3193,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +3206,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -2924,7 +3235,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3247,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3260,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -2980,7 +3291,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3303,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3316,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -3056,7 +3367,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3379,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3392,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Check) GetName() string {
@@ -3168,7 +3479,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3491,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3504,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -3256,7 +3567,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3579,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3592,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Welcome) GetServer() string {
@@ -3316,14 +3627,16 @@ type Desired struct {
 	Components     []*ComponentRef `protobuf:"bytes,3,rep,name=components,proto3" json:"components,omitempty"`
 	// If true, the agent defers disruptive steps and the files they depend on, and lists them in Report.interrupts, until it
 	// receives a Desired without this flag.
-	Wait          bool `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait bool `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`
+	// While this is set and its time is not up, the agent changes nothing on the machine. It keeps checking and proving.
+	Hold          *Hold `protobuf:"bytes,5,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3335,7 +3648,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3348,7 +3661,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -3379,6 +3692,77 @@ func (x *Desired) GetWait() bool {
 	return false
 }
 
+func (x *Desired) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+// Hold suspends repairs for a person's maintenance, or for the workflow run that has the machine's turn.
+type Hold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Who holds the machine and why, for messages.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When it ends even if no server can be reached.
+	Until *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
+	// The run that holds the machine. Empty for a person's hold.
+	Run           string `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *Hold) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Hold) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *Hold) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
 type ComponentRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of machine, pool, vpn, members/POOL/CHUNK or ready/POOL/CHUNK. The last is a MemberChunk that lists only the indexes of
@@ -3392,7 +3776,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3404,7 +3788,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3417,7 +3801,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -3443,7 +3827,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3839,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3852,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -3489,7 +3873,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3501,7 +3885,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,7 +3898,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Component) GetHash() []byte {
@@ -3583,7 +3967,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3979,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3992,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -3806,7 +4190,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +4202,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +4215,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *VpnMember) GetName() string {
@@ -3908,7 +4292,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4304,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4317,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -3968,7 +4352,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4364,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4377,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *VpnNode) GetName() string {
@@ -4083,7 +4467,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4479,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4492,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -4174,7 +4558,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4570,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4583,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -4451,7 +4835,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4847,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4860,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Command) GetName() string {
@@ -4592,7 +4976,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +4988,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +5001,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Timer) GetName() string {
@@ -4674,7 +5058,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4686,7 +5070,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4699,7 +5083,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Certificate) GetPath() string {
@@ -4745,7 +5129,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +5141,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +5154,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Repository) GetName() string {
@@ -4835,7 +5219,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +5231,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +5244,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Package) GetName() string {
@@ -4917,7 +5301,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +5313,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5326,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Download) GetPath() string {
@@ -5028,7 +5412,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5040,7 +5424,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5053,7 +5437,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Group) GetName() string {
@@ -5098,7 +5482,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5494,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5123,7 +5507,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -5165,7 +5549,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5561,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5574,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *KernelModule) GetName() string {
@@ -5224,7 +5608,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5236,7 +5620,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5249,7 +5633,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -5282,7 +5666,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5678,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5691,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -5371,7 +5755,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5767,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5780,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -5431,7 +5815,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5443,7 +5827,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5456,7 +5840,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Route) GetTo() string {
@@ -5493,7 +5877,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5889,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5902,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -5577,7 +5961,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +5973,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +5986,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *File) GetPath() string {
@@ -5780,7 +6164,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5792,7 +6176,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5805,7 +6189,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -5831,7 +6215,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5843,7 +6227,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5856,7 +6240,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Part) GetLine() string {
@@ -5930,7 +6314,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5942,7 +6326,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5955,7 +6339,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *User) GetName() string {
@@ -6056,7 +6440,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6068,7 +6452,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6081,7 +6465,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -6127,7 +6511,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +6523,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +6536,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -6221,7 +6605,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6617,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6630,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -6287,7 +6671,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6299,7 +6683,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6312,7 +6696,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Service) GetName() string {
@@ -6410,7 +6794,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6422,7 +6806,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6435,7 +6819,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Dependency) GetPool() string {
@@ -6468,7 +6852,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6864,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6877,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -6549,7 +6933,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6561,7 +6945,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6574,7 +6958,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -6616,7 +7000,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +7012,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +7025,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Member) GetName() string {
@@ -6741,7 +7125,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6753,7 +7137,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6766,7 +7150,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -6885,7 +7269,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6897,7 +7281,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6910,7 +7294,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -6975,7 +7359,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6987,7 +7371,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7000,7 +7384,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -7075,7 +7459,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7087,7 +7471,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7100,7 +7484,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -7130,7 +7514,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7142,7 +7526,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7155,7 +7539,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -7238,7 +7622,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7250,7 +7634,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7263,7 +7647,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -7334,7 +7718,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7346,7 +7730,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7359,7 +7743,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Exec) GetId() string {
@@ -7399,7 +7783,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +7795,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +7808,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -7450,7 +7834,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7462,7 +7846,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7475,7 +7859,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -7566,7 +7950,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7578,7 +7962,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7591,7 +7975,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Verify) GetId() string {
@@ -7610,7 +7994,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7622,7 +8006,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7635,7 +8019,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -7732,7 +8116,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"report_ack\x18\a \x01(\v2\x13.agent.v1.ReportAckH\x00R\treportAck\x12'\n" +
 	"\x05trust\x18\b \x01(\v2\x0f.agent.v1.TrustH\x00R\x05trust\x12!\n" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03askB\x06\n" +
-	"\x04kind\"\x96\x03\n" +
+	"\x04kind\"\xcf\x03\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
@@ -7741,9 +8125,11 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
-	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04task\x12-\n" +
+	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04task\x127\n" +
+	"\vread_output\x18\b \x01(\v2\x14.agent.v1.ReadOutputH\x00R\n" +
+	"readOutput\x12-\n" +
 	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasureB\x06\n" +
-	"\x04kind\"\xf6\x02\n" +
+	"\x04kind\"\xa6\x03\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
@@ -7751,7 +8137,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x126\n" +
 	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
-	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x129\n" +
+	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
+	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x129\n" +
 	"\vmeasurement\x18\x14 \x01(\v2\x15.agent.v1.MeasurementH\x00R\vmeasurementB\x06\n" +
 	"\x04kind\"\t\n" +
 	"\aMeasure\"\xe7\x01\n" +
@@ -7790,7 +8177,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\tR\aversion\"9\n" +
 	"\x06Reboot\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
-	"\aboot_id\x18\x02 \x01(\tR\x06bootId\"\xdf\x02\n" +
+	"\aboot_id\x18\x02 \x01(\tR\x06bootId\"\xe6\x03\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x14\n" +
@@ -7799,10 +8186,16 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
 	"\acollect\x18\x06 \x03(\tR\acollect\x12-\n" +
 	"\x04wait\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
-	"\x06cancel\x18\b \x01(\bR\x06cancel\x1a>\n" +
+	"\x06cancel\x18\b \x01(\bR\x06cancel\x125\n" +
+	"\asecrets\x18\t \x03(\v2\x1b.agent.v1.Task.SecretsEntryR\asecrets\x12\x12\n" +
+	"\x04held\x18\n" +
+	" \x01(\bR\x04held\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fSecretsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x02\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
@@ -7811,7 +8204,31 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12(\n" +
 	"\x05files\x18\x05 \x03(\v2\x12.agent.v1.TaskFileR\x05files\x124\n" +
 	"\astarted\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
-	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"\\\n" +
+	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x16\n" +
+	"\x06logged\x18\b \x01(\bR\x06logged\x12\x18\n" +
+	"\aprinted\x18\t \x01(\x04R\aprinted\x12\x16\n" +
+	"\x06stdout\x18\n" +
+	" \x01(\fR\x06stdout\x12\x1d\n" +
+	"\n" +
+	"stdout_cut\x18\v \x01(\x04R\tstdoutCut\"{\n" +
+	"\n" +
+	"ReadOutput\x12\x12\n" +
+	"\x04task\x18\x01 \x01(\tR\x04task\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12-\n" +
+	"\x04wait\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x12\n" +
+	"\x04tail\x18\x04 \x01(\x04R\x04tail\"\x9b\x01\n" +
+	"\n" +
+	"OutputPart\x12-\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x15.agent.v1.OutputChunkR\x06chunks\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1a\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12\x16\n" +
+	"\x06absent\x18\x04 \x01(\bR\x06absent\x12\x16\n" +
+	"\x06offset\x18\x05 \x01(\x04R\x06offset\"e\n" +
+	"\vOutputChunk\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
+	"\x06stderr\x18\x02 \x01(\bR\x06stderr\x12\x18\n" +
+	"\adropped\x18\x03 \x01(\x04R\adropped\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\bR\x03end\"\\\n" +
 	"\bTaskFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
@@ -7851,14 +8268,19 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12;\n" +
 	"\vserver_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"serverTime\x12%\n" +
-	"\x05trust\x18\x03 \x01(\v2\x0f.agent.v1.TrustR\x05trust\"\x92\x01\n" +
+	"\x05trust\x18\x03 \x01(\v2\x0f.agent.v1.TrustR\x05trust\"\xb6\x01\n" +
 	"\aDesired\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12'\n" +
 	"\x0fpool_generation\x18\x02 \x01(\x04R\x0epoolGeneration\x126\n" +
 	"\n" +
 	"components\x18\x03 \x03(\v2\x16.agent.v1.ComponentRefR\n" +
 	"components\x12\x12\n" +
-	"\x04wait\x18\x04 \x01(\bR\x04wait\"6\n" +
+	"\x04wait\x18\x04 \x01(\bR\x04wait\x12\"\n" +
+	"\x04hold\x18\x05 \x01(\v2\x0e.agent.v1.HoldR\x04hold\"b\n" +
+	"\x04Hold\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
+	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x10\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"6\n" +
 	"\fComponentRef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\"\x1e\n" +
@@ -8374,7 +8796,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -8414,91 +8836,96 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Reboot)(nil),                 // 35: agent.v1.Reboot
 	(*Task)(nil),                   // 36: agent.v1.Task
 	(*TaskResult)(nil),             // 37: agent.v1.TaskResult
-	(*TaskFile)(nil),               // 38: agent.v1.TaskFile
-	(*Examine)(nil),                // 39: agent.v1.Examine
-	(*Examination)(nil),            // 40: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 41: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 42: agent.v1.Check
-	(*Hello)(nil),                  // 43: agent.v1.Hello
-	(*Welcome)(nil),                // 44: agent.v1.Welcome
-	(*Desired)(nil),                // 45: agent.v1.Desired
-	(*ComponentRef)(nil),           // 46: agent.v1.ComponentRef
-	(*Want)(nil),                   // 47: agent.v1.Want
-	(*Component)(nil),              // 48: agent.v1.Component
-	(*MachineComponent)(nil),       // 49: agent.v1.MachineComponent
-	(*VpnMember)(nil),              // 50: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 51: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 52: agent.v1.VpnNode
-	(*OperatingSystem)(nil),        // 53: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 54: agent.v1.PoolComponent
-	(*Command)(nil),                // 55: agent.v1.Command
-	(*Timer)(nil),                  // 56: agent.v1.Timer
-	(*Certificate)(nil),            // 57: agent.v1.Certificate
-	(*Repository)(nil),             // 58: agent.v1.Repository
-	(*Package)(nil),                // 59: agent.v1.Package
-	(*Download)(nil),               // 60: agent.v1.Download
-	(*Group)(nil),                  // 61: agent.v1.Group
-	(*Ssh)(nil),                    // 62: agent.v1.Ssh
-	(*KernelModule)(nil),           // 63: agent.v1.KernelModule
-	(*Swap)(nil),                   // 64: agent.v1.Swap
-	(*Filesystem)(nil),             // 65: agent.v1.Filesystem
-	(*Networking)(nil),             // 66: agent.v1.Networking
-	(*Route)(nil),                  // 67: agent.v1.Route
-	(*OsPolicy)(nil),               // 68: agent.v1.OsPolicy
-	(*File)(nil),                   // 69: agent.v1.File
-	(*Parts)(nil),                  // 70: agent.v1.Parts
-	(*Part)(nil),                   // 71: agent.v1.Part
-	(*User)(nil),                   // 72: agent.v1.User
-	(*Firewall)(nil),               // 73: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 74: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 75: agent.v1.PortRange
-	(*Service)(nil),                // 76: agent.v1.Service
-	(*Dependency)(nil),             // 77: agent.v1.Dependency
-	(*Initializer)(nil),            // 78: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 79: agent.v1.MemberChunk
-	(*Member)(nil),                 // 80: agent.v1.Member
-	(*Report)(nil),                 // 81: agent.v1.Report
-	(*Failure)(nil),                // 82: agent.v1.Failure
-	(*Facts)(nil),                  // 83: agent.v1.Facts
-	(*ReportAck)(nil),              // 84: agent.v1.ReportAck
-	(*Proof)(nil),                  // 85: agent.v1.Proof
-	(*ResourceChange)(nil),         // 86: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 87: agent.v1.Exec
-	(*ExecCancel)(nil),             // 88: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 89: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 90: agent.v1.Verify
-	(*VerifyDone)(nil),             // 91: agent.v1.VerifyDone
-	nil,                            // 92: agent.v1.Task.EnvironmentEntry
-	nil,                            // 93: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 94: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 95: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 96: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 97: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 98: agent.v1.Command.EnvironmentEntry
-	nil,                            // 99: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 100: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 101: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 102: google.protobuf.Duration
+	(*ReadOutput)(nil),             // 38: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 39: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 40: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 41: agent.v1.TaskFile
+	(*Examine)(nil),                // 42: agent.v1.Examine
+	(*Examination)(nil),            // 43: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 44: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 45: agent.v1.Check
+	(*Hello)(nil),                  // 46: agent.v1.Hello
+	(*Welcome)(nil),                // 47: agent.v1.Welcome
+	(*Desired)(nil),                // 48: agent.v1.Desired
+	(*Hold)(nil),                   // 49: agent.v1.Hold
+	(*ComponentRef)(nil),           // 50: agent.v1.ComponentRef
+	(*Want)(nil),                   // 51: agent.v1.Want
+	(*Component)(nil),              // 52: agent.v1.Component
+	(*MachineComponent)(nil),       // 53: agent.v1.MachineComponent
+	(*VpnMember)(nil),              // 54: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 55: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 56: agent.v1.VpnNode
+	(*OperatingSystem)(nil),        // 57: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 58: agent.v1.PoolComponent
+	(*Command)(nil),                // 59: agent.v1.Command
+	(*Timer)(nil),                  // 60: agent.v1.Timer
+	(*Certificate)(nil),            // 61: agent.v1.Certificate
+	(*Repository)(nil),             // 62: agent.v1.Repository
+	(*Package)(nil),                // 63: agent.v1.Package
+	(*Download)(nil),               // 64: agent.v1.Download
+	(*Group)(nil),                  // 65: agent.v1.Group
+	(*Ssh)(nil),                    // 66: agent.v1.Ssh
+	(*KernelModule)(nil),           // 67: agent.v1.KernelModule
+	(*Swap)(nil),                   // 68: agent.v1.Swap
+	(*Filesystem)(nil),             // 69: agent.v1.Filesystem
+	(*Networking)(nil),             // 70: agent.v1.Networking
+	(*Route)(nil),                  // 71: agent.v1.Route
+	(*OsPolicy)(nil),               // 72: agent.v1.OsPolicy
+	(*File)(nil),                   // 73: agent.v1.File
+	(*Parts)(nil),                  // 74: agent.v1.Parts
+	(*Part)(nil),                   // 75: agent.v1.Part
+	(*User)(nil),                   // 76: agent.v1.User
+	(*Firewall)(nil),               // 77: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 78: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 79: agent.v1.PortRange
+	(*Service)(nil),                // 80: agent.v1.Service
+	(*Dependency)(nil),             // 81: agent.v1.Dependency
+	(*Initializer)(nil),            // 82: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 83: agent.v1.MemberChunk
+	(*Member)(nil),                 // 84: agent.v1.Member
+	(*Report)(nil),                 // 85: agent.v1.Report
+	(*Failure)(nil),                // 86: agent.v1.Failure
+	(*Facts)(nil),                  // 87: agent.v1.Facts
+	(*ReportAck)(nil),              // 88: agent.v1.ReportAck
+	(*Proof)(nil),                  // 89: agent.v1.Proof
+	(*ResourceChange)(nil),         // 90: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 91: agent.v1.Exec
+	(*ExecCancel)(nil),             // 92: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 93: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 94: agent.v1.Verify
+	(*VerifyDone)(nil),             // 95: agent.v1.VerifyDone
+	nil,                            // 96: agent.v1.Task.EnvironmentEntry
+	nil,                            // 97: agent.v1.Task.SecretsEntry
+	nil,                            // 98: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 99: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 100: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 101: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 102: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 103: agent.v1.Command.EnvironmentEntry
+	nil,                            // 104: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 105: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 106: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 107: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	101, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	101, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	106, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	106, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	43,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	47,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	81,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	89,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	91,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	46,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	51,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	85,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	93,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	95,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	44,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	45,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	48,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	87,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	88,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	90,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	84,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	47,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	48,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	52,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	91,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	92,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	94,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	88,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
 	29,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
@@ -8506,112 +8933,119 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	32,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
 	34,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
 	35,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	39,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	42,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
 	36,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	25,  // 27: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	28,  // 28: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	31,  // 29: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	33,  // 30: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	40,  // 31: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	37,  // 32: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	26,  // 33: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	101, // 34: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	27,  // 35: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	5,   // 36: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	45,  // 37: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	48,  // 38: agent.v1.Preview.components:type_name -> agent.v1.Component
-	86,  // 39: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	86,  // 40: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	92,  // 41: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	102, // 42: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	102, // 43: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	38,  // 44: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	101, // 45: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	101, // 46: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	42,  // 47: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	41,  // 48: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	102, // 49: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	101, // 50: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	101, // 51: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 52: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	46,  // 53: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	53,  // 54: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	93,  // 55: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	50,  // 56: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	94,  // 57: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	52,  // 58: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	58,  // 59: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	59,  // 60: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	69,  // 61: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	72,  // 62: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	102, // 63: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	73,  // 64: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	76,  // 65: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	95,  // 66: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	60,  // 67: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	61,  // 68: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	62,  // 69: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	96,  // 70: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	63,  // 71: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	64,  // 72: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	65,  // 73: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	66,  // 74: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	68,  // 75: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 76: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	42,  // 77: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	55,  // 78: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	56,  // 79: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	57,  // 80: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	97,  // 81: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	98,  // 82: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	102, // 83: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	99,  // 84: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	102, // 85: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	100, // 86: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	67,  // 87: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	70,  // 88: agent.v1.File.parts:type_name -> agent.v1.Parts
-	71,  // 89: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	74,  // 90: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	74,  // 91: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	75,  // 92: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	77,  // 93: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	78,  // 94: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	102, // 95: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	80,  // 96: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	85,  // 97: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	86,  // 98: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	83,  // 99: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	82,  // 100: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	0,   // 101: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	27,  // 102: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	1,   // 103: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	82,  // 104: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	101, // 105: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	82,  // 106: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	102, // 107: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 108: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 109: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 110: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 111: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 112: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 113: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 114: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 115: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 116: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 117: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 118: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 119: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 120: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 121: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 122: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 123: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 124: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 125: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	117, // [117:126] is the sub-list for method output_type
-	108, // [108:117] is the sub-list for method input_type
-	108, // [108:108] is the sub-list for extension type_name
-	108, // [108:108] is the sub-list for extension extendee
-	0,   // [0:108] is the sub-list for field type_name
+	38,  // 27: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	25,  // 28: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	28,  // 29: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	31,  // 30: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	33,  // 31: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	43,  // 32: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	37,  // 33: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	39,  // 34: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	26,  // 35: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	106, // 36: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	27,  // 37: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	5,   // 38: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	48,  // 39: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	52,  // 40: agent.v1.Preview.components:type_name -> agent.v1.Component
+	90,  // 41: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	90,  // 42: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	96,  // 43: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	107, // 44: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	107, // 45: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	97,  // 46: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	41,  // 47: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	106, // 48: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	106, // 49: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	107, // 50: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	40,  // 51: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	45,  // 52: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	44,  // 53: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	107, // 54: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	106, // 55: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	106, // 56: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 57: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	50,  // 58: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	49,  // 59: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	106, // 60: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	57,  // 61: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	98,  // 62: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	54,  // 63: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	99,  // 64: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	56,  // 65: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	62,  // 66: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	63,  // 67: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	73,  // 68: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	76,  // 69: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	107, // 70: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	77,  // 71: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	80,  // 72: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	100, // 73: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	64,  // 74: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	65,  // 75: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	66,  // 76: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	101, // 77: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	67,  // 78: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	68,  // 79: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	69,  // 80: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	70,  // 81: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	72,  // 82: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 83: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	45,  // 84: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	59,  // 85: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	60,  // 86: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	61,  // 87: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	102, // 88: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	103, // 89: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	107, // 90: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	104, // 91: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	107, // 92: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	105, // 93: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	71,  // 94: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	74,  // 95: agent.v1.File.parts:type_name -> agent.v1.Parts
+	75,  // 96: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	78,  // 97: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	78,  // 98: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	79,  // 99: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	81,  // 100: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	82,  // 101: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	107, // 102: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	84,  // 103: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	89,  // 104: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	90,  // 105: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	87,  // 106: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	86,  // 107: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	0,   // 108: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	27,  // 109: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	1,   // 110: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	86,  // 111: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	106, // 112: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	86,  // 113: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	107, // 114: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 115: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 116: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 117: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 118: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 119: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 120: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 121: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 122: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 123: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 124: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 125: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 126: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 127: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 128: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 129: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 130: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 131: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 132: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	124, // [124:133] is the sub-list for method output_type
+	115, // [115:124] is the sub-list for method input_type
+	115, // [115:115] is the sub-list for extension type_name
+	115, // [115:115] is the sub-list for extension extendee
+	0,   // [0:115] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -8646,6 +9080,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
 		(*Ask_Task)(nil),
+		(*Ask_ReadOutput)(nil),
 		(*Ask_Measure)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[21].OneofWrappers = []any{
@@ -8654,9 +9089,10 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Resources)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
+		(*Answer_Output)(nil),
 		(*Answer_Measurement)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[66].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[70].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -8665,11 +9101,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[69].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[73].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[78].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[77].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[82].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[86].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[86].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[90].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -8681,7 +9117,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   98,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -658,6 +658,95 @@ func (x *AskRequest) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+type ReadOutputRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Logs          []*v12.ReadOutput      `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadOutputRequest) Reset() {
+	*x = ReadOutputRequest{}
+	mi := &file_member_v1_member_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadOutputRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadOutputRequest) ProtoMessage() {}
+
+func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
+func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ReadOutputRequest) GetLogs() []*v12.ReadOutput {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+type ReadOutputResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the request.
+	Parts         []*v12.OutputPart `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadOutputResponse) Reset() {
+	*x = ReadOutputResponse{}
+	mi := &file_member_v1_member_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadOutputResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadOutputResponse) ProtoMessage() {}
+
+func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
+func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ReadOutputResponse) GetParts() []*v12.OutputPart {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
 type StatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -666,7 +755,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +767,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +780,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
 }
 
 type AddServerRequest struct {
@@ -704,7 +793,7 @@ type AddServerRequest struct {
 
 func (x *AddServerRequest) Reset() {
 	*x = AddServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +805,7 @@ func (x *AddServerRequest) String() string {
 func (*AddServerRequest) ProtoMessage() {}
 
 func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +818,7 @@ func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServerRequest.ProtoReflect.Descriptor instead.
 func (*AddServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddServerRequest) GetName() string {
@@ -755,7 +844,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +856,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +869,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -798,7 +887,7 @@ type ChangeServersResponse struct {
 
 func (x *ChangeServersResponse) Reset() {
 	*x = ChangeServersResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +899,7 @@ func (x *ChangeServersResponse) String() string {
 func (*ChangeServersResponse) ProtoMessage() {}
 
 func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +912,7 @@ func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeServersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeServersResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
 }
 
 type TransferLeadershipRequest struct {
@@ -836,7 +925,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +937,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +950,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -879,7 +968,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +980,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +993,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
 }
 
 type ListRequest struct {
@@ -916,7 +1005,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1017,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1030,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRequest) GetProvider() string {
@@ -966,7 +1055,7 @@ type Instance struct {
 
 func (x *Instance) Reset() {
 	*x = Instance{}
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1067,7 @@ func (x *Instance) String() string {
 func (*Instance) ProtoMessage() {}
 
 func (x *Instance) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1080,7 @@ func (x *Instance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instance.ProtoReflect.Descriptor instead.
 func (*Instance) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Instance) GetProviderId() string {
@@ -1046,7 +1135,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1147,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1160,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResolveRequest) GetProvider() string {
@@ -1099,7 +1188,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1200,7 @@ func (x *RestartRequest) String() string {
 func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1213,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RestartRequest) GetProvider() string {
@@ -1156,7 +1245,7 @@ type RestartResponse struct {
 
 func (x *RestartResponse) Reset() {
 	*x = RestartResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1257,7 @@ func (x *RestartResponse) String() string {
 func (*RestartResponse) ProtoMessage() {}
 
 func (x *RestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1270,7 @@ func (x *RestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
 func (*RestartResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
 }
 
 type PruneRequest struct {
@@ -1196,7 +1285,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1297,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1310,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PruneRequest) GetProvider() string {
@@ -1253,7 +1342,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1354,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1367,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
 }
 
 type LaunchRequest struct {
@@ -1293,7 +1382,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1394,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1407,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LaunchRequest) GetProvider() string {
@@ -1353,7 +1442,7 @@ type TerminateRequest struct {
 
 func (x *TerminateRequest) Reset() {
 	*x = TerminateRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1454,7 @@ func (x *TerminateRequest) String() string {
 func (*TerminateRequest) ProtoMessage() {}
 
 func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1467,7 @@ func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateRequest.ProtoReflect.Descriptor instead.
 func (*TerminateRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TerminateRequest) GetProvider() string {
@@ -1410,7 +1499,7 @@ type TerminateResponse struct {
 
 func (x *TerminateResponse) Reset() {
 	*x = TerminateResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1511,7 @@ func (x *TerminateResponse) String() string {
 func (*TerminateResponse) ProtoMessage() {}
 
 func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1524,7 @@ func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateResponse.ProtoReflect.Descriptor instead.
 func (*TerminateResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
 }
 
 type ConsoleRequest struct {
@@ -1449,7 +1538,7 @@ type ConsoleRequest struct {
 
 func (x *ConsoleRequest) Reset() {
 	*x = ConsoleRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1550,7 @@ func (x *ConsoleRequest) String() string {
 func (*ConsoleRequest) ProtoMessage() {}
 
 func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1563,7 @@ func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ConsoleRequest) GetProvider() string {
@@ -1507,7 +1596,7 @@ type ConsoleResponse struct {
 
 func (x *ConsoleResponse) Reset() {
 	*x = ConsoleResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1608,7 @@ func (x *ConsoleResponse) String() string {
 func (*ConsoleResponse) ProtoMessage() {}
 
 func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1621,7 @@ func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConsoleResponse) GetConsole() string {
@@ -1552,7 +1641,7 @@ type EnsureNetworkRequest struct {
 
 func (x *EnsureNetworkRequest) Reset() {
 	*x = EnsureNetworkRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1653,7 @@ func (x *EnsureNetworkRequest) String() string {
 func (*EnsureNetworkRequest) ProtoMessage() {}
 
 func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1666,7 @@ func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureNetworkRequest.ProtoReflect.Descriptor instead.
 func (*EnsureNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EnsureNetworkRequest) GetProvider() string {
@@ -1609,7 +1698,7 @@ type FirewallRequest struct {
 
 func (x *FirewallRequest) Reset() {
 	*x = FirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1710,7 @@ func (x *FirewallRequest) String() string {
 func (*FirewallRequest) ProtoMessage() {}
 
 func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1723,7 @@ func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRequest.ProtoReflect.Descriptor instead.
 func (*FirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FirewallRequest) GetProvider() string {
@@ -1695,7 +1784,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1796,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1809,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FirewallRule) GetProtocol() string {
@@ -1766,7 +1855,7 @@ type EnsureFirewallResponse struct {
 
 func (x *EnsureFirewallResponse) Reset() {
 	*x = EnsureFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1867,7 @@ func (x *EnsureFirewallResponse) String() string {
 func (*EnsureFirewallResponse) ProtoMessage() {}
 
 func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1880,7 @@ func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureFirewallResponse.ProtoReflect.Descriptor instead.
 func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
 }
 
 type PlanFirewallResponse struct {
@@ -1807,7 +1896,7 @@ type PlanFirewallResponse struct {
 
 func (x *PlanFirewallResponse) Reset() {
 	*x = PlanFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1908,7 @@ func (x *PlanFirewallResponse) String() string {
 func (*PlanFirewallResponse) ProtoMessage() {}
 
 func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1921,7 @@ func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanFirewallResponse.ProtoReflect.Descriptor instead.
 func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PlanFirewallResponse) GetLines() []string {
@@ -1872,7 +1961,7 @@ type FirewallsRequest struct {
 
 func (x *FirewallsRequest) Reset() {
 	*x = FirewallsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1973,7 @@ func (x *FirewallsRequest) String() string {
 func (*FirewallsRequest) ProtoMessage() {}
 
 func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1986,7 @@ func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsRequest.ProtoReflect.Descriptor instead.
 func (*FirewallsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FirewallsRequest) GetProvider() string {
@@ -1916,7 +2005,7 @@ type FirewallsResponse struct {
 
 func (x *FirewallsResponse) Reset() {
 	*x = FirewallsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2017,7 @@ func (x *FirewallsResponse) String() string {
 func (*FirewallsResponse) ProtoMessage() {}
 
 func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2030,7 @@ func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsResponse.ProtoReflect.Descriptor instead.
 func (*FirewallsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FirewallsResponse) GetPools() []string {
@@ -1961,7 +2050,7 @@ type DeleteFirewallRequest struct {
 
 func (x *DeleteFirewallRequest) Reset() {
 	*x = DeleteFirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2062,7 @@ func (x *DeleteFirewallRequest) String() string {
 func (*DeleteFirewallRequest) ProtoMessage() {}
 
 func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2075,7 @@ func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallRequest.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteFirewallRequest) GetProvider() string {
@@ -2011,7 +2100,7 @@ type DeleteFirewallResponse struct {
 
 func (x *DeleteFirewallResponse) Reset() {
 	*x = DeleteFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2112,7 @@ func (x *DeleteFirewallResponse) String() string {
 func (*DeleteFirewallResponse) ProtoMessage() {}
 
 func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2125,7 @@ func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallResponse.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
 }
 
 type KeptDisksRequest struct {
@@ -2050,7 +2139,7 @@ type KeptDisksRequest struct {
 
 func (x *KeptDisksRequest) Reset() {
 	*x = KeptDisksRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2151,7 @@ func (x *KeptDisksRequest) String() string {
 func (*KeptDisksRequest) ProtoMessage() {}
 
 func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2164,7 @@ func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksRequest.ProtoReflect.Descriptor instead.
 func (*KeptDisksRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeptDisksRequest) GetProvider() string {
@@ -2101,7 +2190,7 @@ type KeptDisksResponse struct {
 
 func (x *KeptDisksResponse) Reset() {
 	*x = KeptDisksResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2202,7 @@ func (x *KeptDisksResponse) String() string {
 func (*KeptDisksResponse) ProtoMessage() {}
 
 func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2215,7 @@ func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksResponse.ProtoReflect.Descriptor instead.
 func (*KeptDisksResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeptDisksResponse) GetDisks() []*v11.KeptDisk {
@@ -2146,7 +2235,7 @@ type DeleteKeptDiskRequest struct {
 
 func (x *DeleteKeptDiskRequest) Reset() {
 	*x = DeleteKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2247,7 @@ func (x *DeleteKeptDiskRequest) String() string {
 func (*DeleteKeptDiskRequest) ProtoMessage() {}
 
 func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2260,7 @@ func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeleteKeptDiskRequest) GetProvider() string {
@@ -2196,7 +2285,7 @@ type DeleteKeptDiskResponse struct {
 
 func (x *DeleteKeptDiskResponse) Reset() {
 	*x = DeleteKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2297,7 @@ func (x *DeleteKeptDiskResponse) String() string {
 func (*DeleteKeptDiskResponse) ProtoMessage() {}
 
 func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2310,7 @@ func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
 }
 
 type JoinRequest struct {
@@ -2237,7 +2326,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2338,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2351,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -2305,7 +2394,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2406,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2419,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -2407,7 +2496,11 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"machine_id\x18\x01 \x01(\tR\tmachineId\x12\x1f\n" +
 	"\x03ask\x18\x02 \x01(\v2\r.agent.v1.AskR\x03ask\x123\n" +
-	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x0f\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"=\n" +
+	"\x11ReadOutputRequest\x12(\n" +
+	"\x04logs\x18\x01 \x03(\v2\x14.agent.v1.ReadOutputR\x04logs\"@\n" +
+	"\x12ReadOutputResponse\x12*\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.agent.v1.OutputPartR\x05parts\"\x0f\n" +
 	"\rStatusRequest\"I\n" +
 	"\x10AddServerRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
@@ -2514,14 +2607,16 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x05roots\x18\x02 \x01(\fR\x05roots\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12/\n" +
-	"\amembers\x18\x04 \x03(\v2\x15.provisionr.v1.MemberR\amembers2\x97\x06\n" +
+	"\amembers\x18\x04 \x03(\v2\x15.provisionr.v1.MemberR\amembers2\xe2\x06\n" +
 	"\rMemberService\x12@\n" +
 	"\aPropose\x12\x19.member.v1.ProposeRequest\x1a\x1a.member.v1.ProposeResponse\x12F\n" +
 	"\tReadIndex\x12\x1b.member.v1.ReadIndexRequest\x1a\x1c.member.v1.ReadIndexResponse\x12C\n" +
 	"\bSessions\x12\x1a.member.v1.SessionsRequest\x1a\x1b.member.v1.SessionsResponse\x12=\n" +
 	"\x04Exec\x12\x16.member.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse0\x01\x12=\n" +
 	"\x06Verify\x12\x18.member.v1.VerifyRequest\x1a\x19.member.v1.VerifyResponse\x12.\n" +
-	"\x03Ask\x12\x15.member.v1.AskRequest\x1a\x10.agent.v1.Answer\x12?\n" +
+	"\x03Ask\x12\x15.member.v1.AskRequest\x1a\x10.agent.v1.Answer\x12I\n" +
+	"\n" +
+	"ReadOutput\x12\x1c.member.v1.ReadOutputRequest\x1a\x1d.member.v1.ReadOutputResponse\x12?\n" +
 	"\x06Status\x12\x18.member.v1.StatusRequest\x1a\x1b.provisionr.v1.MemberStatus\x12J\n" +
 	"\tAddServer\x12\x1b.member.v1.AddServerRequest\x1a .member.v1.ChangeServersResponse\x12P\n" +
 	"\fRemoveServer\x12\x1e.member.v1.RemoveServerRequest\x1a .member.v1.ChangeServersResponse\x12a\n" +
@@ -2557,7 +2652,7 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
@@ -2571,134 +2666,142 @@ var file_member_v1_member_proto_goTypes = []any{
 	(*VerifyRequest)(nil),              // 9: member.v1.VerifyRequest
 	(*VerifyResponse)(nil),             // 10: member.v1.VerifyResponse
 	(*AskRequest)(nil),                 // 11: member.v1.AskRequest
-	(*StatusRequest)(nil),              // 12: member.v1.StatusRequest
-	(*AddServerRequest)(nil),           // 13: member.v1.AddServerRequest
-	(*RemoveServerRequest)(nil),        // 14: member.v1.RemoveServerRequest
-	(*ChangeServersResponse)(nil),      // 15: member.v1.ChangeServersResponse
-	(*TransferLeadershipRequest)(nil),  // 16: member.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 17: member.v1.TransferLeadershipResponse
-	(*ListRequest)(nil),                // 18: member.v1.ListRequest
-	(*Instance)(nil),                   // 19: member.v1.Instance
-	(*ResolveRequest)(nil),             // 20: member.v1.ResolveRequest
-	(*RestartRequest)(nil),             // 21: member.v1.RestartRequest
-	(*RestartResponse)(nil),            // 22: member.v1.RestartResponse
-	(*PruneRequest)(nil),               // 23: member.v1.PruneRequest
-	(*PruneResponse)(nil),              // 24: member.v1.PruneResponse
-	(*LaunchRequest)(nil),              // 25: member.v1.LaunchRequest
-	(*TerminateRequest)(nil),           // 26: member.v1.TerminateRequest
-	(*TerminateResponse)(nil),          // 27: member.v1.TerminateResponse
-	(*ConsoleRequest)(nil),             // 28: member.v1.ConsoleRequest
-	(*ConsoleResponse)(nil),            // 29: member.v1.ConsoleResponse
-	(*EnsureNetworkRequest)(nil),       // 30: member.v1.EnsureNetworkRequest
-	(*FirewallRequest)(nil),            // 31: member.v1.FirewallRequest
-	(*FirewallRule)(nil),               // 32: member.v1.FirewallRule
-	(*EnsureFirewallResponse)(nil),     // 33: member.v1.EnsureFirewallResponse
-	(*PlanFirewallResponse)(nil),       // 34: member.v1.PlanFirewallResponse
-	(*FirewallsRequest)(nil),           // 35: member.v1.FirewallsRequest
-	(*FirewallsResponse)(nil),          // 36: member.v1.FirewallsResponse
-	(*DeleteFirewallRequest)(nil),      // 37: member.v1.DeleteFirewallRequest
-	(*DeleteFirewallResponse)(nil),     // 38: member.v1.DeleteFirewallResponse
-	(*KeptDisksRequest)(nil),           // 39: member.v1.KeptDisksRequest
-	(*KeptDisksResponse)(nil),          // 40: member.v1.KeptDisksResponse
-	(*DeleteKeptDiskRequest)(nil),      // 41: member.v1.DeleteKeptDiskRequest
-	(*DeleteKeptDiskResponse)(nil),     // 42: member.v1.DeleteKeptDiskResponse
-	(*JoinRequest)(nil),                // 43: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 44: member.v1.JoinResponse
-	(*v1.Request)(nil),                 // 45: raftlog.v1.Request
-	(*v11.Version)(nil),                // 46: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 47: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 48: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 49: agent.v1.Ask
-	(*v11.Notice)(nil),                 // 50: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 51: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 52: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 53: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 54: provisionr.v1.KeptDisk
-	(*v11.Member)(nil),                 // 55: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 56: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 57: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 58: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 59: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 60: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 61: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 62: provisionr.v1.Offer
+	(*ReadOutputRequest)(nil),          // 12: member.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),         // 13: member.v1.ReadOutputResponse
+	(*StatusRequest)(nil),              // 14: member.v1.StatusRequest
+	(*AddServerRequest)(nil),           // 15: member.v1.AddServerRequest
+	(*RemoveServerRequest)(nil),        // 16: member.v1.RemoveServerRequest
+	(*ChangeServersResponse)(nil),      // 17: member.v1.ChangeServersResponse
+	(*TransferLeadershipRequest)(nil),  // 18: member.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 19: member.v1.TransferLeadershipResponse
+	(*ListRequest)(nil),                // 20: member.v1.ListRequest
+	(*Instance)(nil),                   // 21: member.v1.Instance
+	(*ResolveRequest)(nil),             // 22: member.v1.ResolveRequest
+	(*RestartRequest)(nil),             // 23: member.v1.RestartRequest
+	(*RestartResponse)(nil),            // 24: member.v1.RestartResponse
+	(*PruneRequest)(nil),               // 25: member.v1.PruneRequest
+	(*PruneResponse)(nil),              // 26: member.v1.PruneResponse
+	(*LaunchRequest)(nil),              // 27: member.v1.LaunchRequest
+	(*TerminateRequest)(nil),           // 28: member.v1.TerminateRequest
+	(*TerminateResponse)(nil),          // 29: member.v1.TerminateResponse
+	(*ConsoleRequest)(nil),             // 30: member.v1.ConsoleRequest
+	(*ConsoleResponse)(nil),            // 31: member.v1.ConsoleResponse
+	(*EnsureNetworkRequest)(nil),       // 32: member.v1.EnsureNetworkRequest
+	(*FirewallRequest)(nil),            // 33: member.v1.FirewallRequest
+	(*FirewallRule)(nil),               // 34: member.v1.FirewallRule
+	(*EnsureFirewallResponse)(nil),     // 35: member.v1.EnsureFirewallResponse
+	(*PlanFirewallResponse)(nil),       // 36: member.v1.PlanFirewallResponse
+	(*FirewallsRequest)(nil),           // 37: member.v1.FirewallsRequest
+	(*FirewallsResponse)(nil),          // 38: member.v1.FirewallsResponse
+	(*DeleteFirewallRequest)(nil),      // 39: member.v1.DeleteFirewallRequest
+	(*DeleteFirewallResponse)(nil),     // 40: member.v1.DeleteFirewallResponse
+	(*KeptDisksRequest)(nil),           // 41: member.v1.KeptDisksRequest
+	(*KeptDisksResponse)(nil),          // 42: member.v1.KeptDisksResponse
+	(*DeleteKeptDiskRequest)(nil),      // 43: member.v1.DeleteKeptDiskRequest
+	(*DeleteKeptDiskResponse)(nil),     // 44: member.v1.DeleteKeptDiskResponse
+	(*JoinRequest)(nil),                // 45: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 46: member.v1.JoinResponse
+	(*v1.Request)(nil),                 // 47: raftlog.v1.Request
+	(*v11.Version)(nil),                // 48: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 49: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 50: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 51: agent.v1.Ask
+	(*v12.ReadOutput)(nil),             // 52: agent.v1.ReadOutput
+	(*v12.OutputPart)(nil),             // 53: agent.v1.OutputPart
+	(*v11.Notice)(nil),                 // 54: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 55: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 56: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 57: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 58: provisionr.v1.KeptDisk
+	(*v11.Member)(nil),                 // 59: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 60: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 61: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 62: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 63: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 64: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 65: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 66: provisionr.v1.Offer
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	45, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	47, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
 	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
 	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
-	46, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
+	48, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
 	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
-	47, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	48, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	49, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	48, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	50, // 9: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	51, // 10: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	52, // 11: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	53, // 12: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	53, // 13: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
-	32, // 14: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	54, // 15: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	55, // 16: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	55, // 17: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
-	0,  // 18: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
-	4,  // 19: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
-	6,  // 20: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
-	8,  // 21: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
-	9,  // 22: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
-	11, // 23: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
-	12, // 24: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
-	13, // 25: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
-	14, // 26: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
-	16, // 27: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	56, // 28: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
-	18, // 29: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	25, // 30: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	26, // 31: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	21, // 32: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
-	28, // 33: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	30, // 34: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	20, // 35: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	23, // 36: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	31, // 37: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	31, // 38: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	35, // 39: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	37, // 40: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	39, // 41: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	41, // 42: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	43, // 43: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 44: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	5,  // 45: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	7,  // 46: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	57, // 47: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	10, // 48: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	58, // 49: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	59, // 50: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	15, // 51: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	15, // 52: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	17, // 53: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	60, // 54: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	19, // 55: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	19, // 56: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	27, // 57: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	22, // 58: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
-	29, // 59: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	61, // 60: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	62, // 61: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	24, // 62: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	33, // 63: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	34, // 64: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	36, // 65: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	38, // 66: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	40, // 67: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	42, // 68: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	44, // 69: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	44, // [44:70] is the sub-list for method output_type
-	18, // [18:44] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	49, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	50, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	51, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	50, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	52, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
+	53, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
+	54, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	55, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	56, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	57, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	57, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	34, // 16: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
+	58, // 17: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	59, // 18: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	59, // 19: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	0,  // 20: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
+	4,  // 21: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
+	6,  // 22: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
+	8,  // 23: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
+	9,  // 24: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
+	11, // 25: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
+	12, // 26: member.v1.MemberService.ReadOutput:input_type -> member.v1.ReadOutputRequest
+	14, // 27: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
+	15, // 28: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
+	16, // 29: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
+	18, // 30: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
+	60, // 31: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	20, // 32: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
+	27, // 33: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	28, // 34: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	23, // 35: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
+	30, // 36: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	32, // 37: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	22, // 38: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	25, // 39: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	33, // 40: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	33, // 41: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	37, // 42: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	39, // 43: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	41, // 44: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	43, // 45: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	45, // 46: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 47: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	5,  // 48: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	7,  // 49: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	61, // 50: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	10, // 51: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	62, // 52: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	13, // 53: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
+	63, // 54: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	17, // 55: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	17, // 56: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	19, // 57: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	64, // 58: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	21, // 59: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	21, // 60: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	29, // 61: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	24, // 62: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	31, // 63: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	65, // 64: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	66, // 65: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	26, // 66: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	35, // 67: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	36, // 68: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	38, // 69: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	40, // 70: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	42, // 71: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	44, // 72: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	46, // 73: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	47, // [47:74] is the sub-list for method output_type
+	20, // [20:47] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_member_v1_member_proto_init() }
@@ -2712,7 +2815,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

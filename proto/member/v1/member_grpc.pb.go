@@ -29,6 +29,7 @@ const (
 	MemberService_Exec_FullMethodName               = "/member.v1.MemberService/Exec"
 	MemberService_Verify_FullMethodName             = "/member.v1.MemberService/Verify"
 	MemberService_Ask_FullMethodName                = "/member.v1.MemberService/Ask"
+	MemberService_ReadOutput_FullMethodName         = "/member.v1.MemberService/ReadOutput"
 	MemberService_Status_FullMethodName             = "/member.v1.MemberService/Status"
 	MemberService_AddServer_FullMethodName          = "/member.v1.MemberService/AddServer"
 	MemberService_RemoveServer_FullMethodName       = "/member.v1.MemberService/RemoveServer"
@@ -54,6 +55,8 @@ type MemberServiceClient interface {
 	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (*VerifyResponse, error)
 	// Ask forwards a request to an agent that is connected to this member.
 	Ask(ctx context.Context, in *AskRequest, opts ...grpc.CallOption) (*v11.Answer, error)
+	// ReadOutput reads this member's copies of the logs of commands.
+	ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error)
 	// Status returns this member's own status.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*v1.MemberStatus, error)
 	// AddServer and RemoveServer change the Raft configuration on the leader.
@@ -142,6 +145,16 @@ func (c *memberServiceClient) Ask(ctx context.Context, in *AskRequest, opts ...g
 	return out, nil
 }
 
+func (c *memberServiceClient) ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadOutputResponse)
+	err := c.cc.Invoke(ctx, MemberService_ReadOutput_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *memberServiceClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*v1.MemberStatus, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.MemberStatus)
@@ -213,6 +226,8 @@ type MemberServiceServer interface {
 	Verify(context.Context, *VerifyRequest) (*VerifyResponse, error)
 	// Ask forwards a request to an agent that is connected to this member.
 	Ask(context.Context, *AskRequest) (*v11.Answer, error)
+	// ReadOutput reads this member's copies of the logs of commands.
+	ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error)
 	// Status returns this member's own status.
 	Status(context.Context, *StatusRequest) (*v1.MemberStatus, error)
 	// AddServer and RemoveServer change the Raft configuration on the leader.
@@ -249,6 +264,9 @@ func (UnimplementedMemberServiceServer) Verify(context.Context, *VerifyRequest) 
 }
 func (UnimplementedMemberServiceServer) Ask(context.Context, *AskRequest) (*v11.Answer, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ask not implemented")
+}
+func (UnimplementedMemberServiceServer) ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadOutput not implemented")
 }
 func (UnimplementedMemberServiceServer) Status(context.Context, *StatusRequest) (*v1.MemberStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -387,6 +405,24 @@ func _MemberService_Ask_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MemberService_ReadOutput_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadOutputRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MemberServiceServer).ReadOutput(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MemberService_ReadOutput_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MemberServiceServer).ReadOutput(ctx, req.(*ReadOutputRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MemberService_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -492,6 +528,10 @@ var MemberService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Ask",
 			Handler:    _MemberService_Ask_Handler,
+		},
+		{
+			MethodName: "ReadOutput",
+			Handler:    _MemberService_ReadOutput_Handler,
 		},
 		{
 			MethodName: "Status",

@@ -444,7 +444,9 @@ type MachineStatus struct {
 	// True if the machine is unreachable but nothing shows that it has stopped serving. It then stays in its pool's shared DNS names.
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
-	Restart       *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
+	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
+	// Set while a person holds the machine for maintenance.
+	Hold          *Hold `protobuf:"bytes,46,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,6 +726,83 @@ func (x *MachineStatus) GetRestart() *Restart {
 	return nil
 }
 
+func (x *MachineStatus) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+// Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
+type Hold struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	By     string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	Since  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	// When it ends by itself.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Hold) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Hold) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Hold) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Hold) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 // Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
 type Turn struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -738,7 +817,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +829,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +842,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Turn) GetReason() string {
@@ -801,7 +880,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +892,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +905,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Reboot) GetBootId() string {
@@ -882,7 +961,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +973,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +986,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -990,7 +1069,7 @@ type DiskUsage struct {
 
 func (x *DiskUsage) Reset() {
 	*x = DiskUsage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1081,7 @@ func (x *DiskUsage) String() string {
 func (*DiskUsage) ProtoMessage() {}
 
 func (x *DiskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1094,7 @@ func (x *DiskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUsage.ProtoReflect.Descriptor instead.
 func (*DiskUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DiskUsage) GetPath() string {
@@ -1068,7 +1147,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1159,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1172,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Restart) GetSince() *timestamppb.Timestamp {
@@ -1131,7 +1210,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1222,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1235,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Notice) GetKind() string {
@@ -1217,7 +1296,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1308,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1321,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -1362,7 +1441,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1453,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1466,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -1443,7 +1522,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1534,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1547,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -1653,7 +1732,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1665,7 +1744,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1678,7 +1757,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -1759,7 +1838,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +1850,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +1863,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Choice) GetImage() string {
@@ -1918,7 +1997,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +2009,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2022,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -2024,7 +2103,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2115,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2128,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -2090,7 +2169,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2181,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2194,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -2183,7 +2262,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2274,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2287,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Proof) GetMachine() string {
@@ -2310,7 +2389,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2401,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2414,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -2382,7 +2461,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xfc\v\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xab\f\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2424,7 +2503,13 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
 	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
 	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x126\n" +
-	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\"\x88\x01\n" +
+	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\x12-\n" +
+	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldB\x04\xb0\xed\x18\x06R\x04hold\"\x92\x01\n" +
+	"\x04Hold\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x88\x01\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
@@ -2633,108 +2718,112 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
 	(*Machine)(nil),               // 2: provisionr.v1.Machine
 	(*MachineSpec)(nil),           // 3: provisionr.v1.MachineSpec
 	(*MachineStatus)(nil),         // 4: provisionr.v1.MachineStatus
-	(*Turn)(nil),                  // 5: provisionr.v1.Turn
-	(*Reboot)(nil),                // 6: provisionr.v1.Reboot
-	(*Facts)(nil),                 // 7: provisionr.v1.Facts
-	(*DiskUsage)(nil),             // 8: provisionr.v1.DiskUsage
-	(*Restart)(nil),               // 9: provisionr.v1.Restart
-	(*Notice)(nil),                // 10: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 11: provisionr.v1.AgentStatus
-	(*BootEvidence)(nil),          // 12: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 13: provisionr.v1.LaunchRequest
-	(*KeptDisk)(nil),              // 14: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 15: provisionr.v1.Choice
-	(*Wish)(nil),                  // 16: provisionr.v1.Wish
-	(*Offer)(nil),                 // 17: provisionr.v1.Offer
-	(*Seed)(nil),                  // 18: provisionr.v1.Seed
-	(*Proof)(nil),                 // 19: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 20: provisionr.v1.MissingProof
-	nil,                           // 21: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 22: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 23: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 24: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 25: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 26: provisionr.v1.Hardware
-	(*Image)(nil),                 // 27: provisionr.v1.Image
-	(*Placement)(nil),             // 28: provisionr.v1.Placement
-	(*Spot)(nil),                  // 29: provisionr.v1.Spot
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 31: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 32: provisionr.v1.Failure
-	(*Network)(nil),               // 33: provisionr.v1.Network
+	(*Hold)(nil),                  // 5: provisionr.v1.Hold
+	(*Turn)(nil),                  // 6: provisionr.v1.Turn
+	(*Reboot)(nil),                // 7: provisionr.v1.Reboot
+	(*Facts)(nil),                 // 8: provisionr.v1.Facts
+	(*DiskUsage)(nil),             // 9: provisionr.v1.DiskUsage
+	(*Restart)(nil),               // 10: provisionr.v1.Restart
+	(*Notice)(nil),                // 11: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 12: provisionr.v1.AgentStatus
+	(*BootEvidence)(nil),          // 13: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 14: provisionr.v1.LaunchRequest
+	(*KeptDisk)(nil),              // 15: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 16: provisionr.v1.Choice
+	(*Wish)(nil),                  // 17: provisionr.v1.Wish
+	(*Offer)(nil),                 // 18: provisionr.v1.Offer
+	(*Seed)(nil),                  // 19: provisionr.v1.Seed
+	(*Proof)(nil),                 // 20: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 21: provisionr.v1.MissingProof
+	nil,                           // 22: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 23: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 24: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 25: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 26: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 27: provisionr.v1.Hardware
+	(*Image)(nil),                 // 28: provisionr.v1.Image
+	(*Placement)(nil),             // 29: provisionr.v1.Placement
+	(*Spot)(nil),                  // 30: provisionr.v1.Spot
+	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 32: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 33: provisionr.v1.Failure
+	(*Network)(nil),               // 34: provisionr.v1.Network
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	24, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	25, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	3,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
 	4,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	25, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	26, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	27, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	28, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	29, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	26, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	27, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	28, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	29, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	30, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
 	0,  // 8: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	30, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	30, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	13, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	30, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	11, // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	12, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	30, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	10, // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	7,  // 17: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	6,  // 18: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	6,  // 19: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	5,  // 20: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	30, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	31, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	32, // 23: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	32, // 24: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	9,  // 25: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	30, // 26: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	30, // 27: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	30, // 28: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	30, // 29: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	8,  // 30: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	30, // 31: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	30, // 32: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	30, // 33: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	32, // 34: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	30, // 35: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	25, // 36: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	26, // 37: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	18, // 38: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	15, // 39: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	27, // 40: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	28, // 41: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	29, // 42: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	21, // 43: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	22, // 44: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	25, // 45: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	26, // 46: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	27, // 47: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	28, // 48: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	29, // 49: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	33, // 50: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	15, // 51: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	23, // 52: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 53: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	30, // 54: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	32, // 55: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	20, // 56: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	30, // 57: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 58: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	31, // 9: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	31, // 10: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	14, // 11: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	31, // 12: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	12, // 13: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	13, // 14: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	31, // 15: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	11, // 16: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	8,  // 17: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	7,  // 18: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	7,  // 19: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	6,  // 20: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	31, // 21: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	32, // 22: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	33, // 23: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	33, // 24: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	10, // 25: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	5,  // 26: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	31, // 27: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	31, // 28: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	31, // 29: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	31, // 30: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	31, // 31: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	31, // 32: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	9,  // 33: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	31, // 34: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	31, // 35: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	31, // 36: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	33, // 37: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	31, // 38: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	26, // 39: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	27, // 40: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	19, // 41: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	16, // 42: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	28, // 43: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	29, // 44: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	30, // 45: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	22, // 46: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	23, // 47: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	26, // 48: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	27, // 49: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	28, // 50: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	29, // 51: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	30, // 52: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	34, // 53: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	16, // 54: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	24, // 55: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 56: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	31, // 57: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	33, // 58: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	21, // 59: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	31, // 60: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 61: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -2747,15 +2836,15 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[9].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[17].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[10].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

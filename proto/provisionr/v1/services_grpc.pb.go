@@ -1028,6 +1028,7 @@ const (
 	MachineService_UpgradeAgents_FullMethodName  = "/provisionr.v1.MachineService/UpgradeAgents"
 	MachineService_RebootMachine_FullMethodName  = "/provisionr.v1.MachineService/RebootMachine"
 	MachineService_ReplaceMachine_FullMethodName = "/provisionr.v1.MachineService/ReplaceMachine"
+	MachineService_HoldMachine_FullMethodName    = "/provisionr.v1.MachineService/HoldMachine"
 	MachineService_RemoveMachine_FullMethodName  = "/provisionr.v1.MachineService/RemoveMachine"
 	MachineService_ExplainMachine_FullMethodName = "/provisionr.v1.MachineService/ExplainMachine"
 	MachineService_GetUserData_FullMethodName    = "/provisionr.v1.MachineService/GetUserData"
@@ -1058,6 +1059,8 @@ type MachineServiceClient interface {
 	RebootMachine(ctx context.Context, in *RebootMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(ctx context.Context, in *ReplaceMachineRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
+	// HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
+	HoldMachine(ctx context.Context, in *HoldMachineRequest, opts ...grpc.CallOption) (*Machine, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error)
 	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
@@ -1186,6 +1189,16 @@ func (c *machineServiceClient) ReplaceMachine(ctx context.Context, in *ReplaceMa
 	return out, nil
 }
 
+func (c *machineServiceClient) HoldMachine(ctx context.Context, in *HoldMachineRequest, opts ...grpc.CallOption) (*Machine, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Machine)
+	err := c.cc.Invoke(ctx, MachineService_HoldMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineServiceClient) RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveMachineResponse)
@@ -1250,6 +1263,8 @@ type MachineServiceServer interface {
 	RebootMachine(context.Context, *RebootMachineRequest) (*WriteResponse, error)
 	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error)
+	// HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
+	HoldMachine(context.Context, *HoldMachineRequest) (*Machine, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error)
 	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
@@ -1296,6 +1311,9 @@ func (UnimplementedMachineServiceServer) RebootMachine(context.Context, *RebootM
 }
 func (UnimplementedMachineServiceServer) ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) HoldMachine(context.Context, *HoldMachineRequest) (*Machine, error) {
+	return nil, status.Error(codes.Unimplemented, "method HoldMachine not implemented")
 }
 func (UnimplementedMachineServiceServer) RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveMachine not implemented")
@@ -1478,6 +1496,24 @@ func _MachineService_ReplaceMachine_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MachineService_HoldMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HoldMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).HoldMachine(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_HoldMachine_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).HoldMachine(ctx, req.(*HoldMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MachineService_RemoveMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveMachineRequest)
 	if err := dec(in); err != nil {
@@ -1584,6 +1620,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplaceMachine",
 			Handler:    _MachineService_ReplaceMachine_Handler,
+		},
+		{
+			MethodName: "HoldMachine",
+			Handler:    _MachineService_HoldMachine_Handler,
 		},
 		{
 			MethodName: "RemoveMachine",
@@ -2690,15 +2730,17 @@ var SecretService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	WorkflowService_ListWorkflows_FullMethodName    = "/provisionr.v1.WorkflowService/ListWorkflows"
-	WorkflowService_GetWorkflow_FullMethodName      = "/provisionr.v1.WorkflowService/GetWorkflow"
-	WorkflowService_DeleteWorkflow_FullMethodName   = "/provisionr.v1.WorkflowService/DeleteWorkflow"
-	WorkflowService_RunWorkflow_FullMethodName      = "/provisionr.v1.WorkflowService/RunWorkflow"
-	WorkflowService_ListWorkflowRuns_FullMethodName = "/provisionr.v1.WorkflowService/ListWorkflowRuns"
-	WorkflowService_GetWorkflowRun_FullMethodName   = "/provisionr.v1.WorkflowService/GetWorkflowRun"
-	WorkflowService_GetWorkflowFiles_FullMethodName = "/provisionr.v1.WorkflowService/GetWorkflowFiles"
-	WorkflowService_AnswerApproval_FullMethodName   = "/provisionr.v1.WorkflowService/AnswerApproval"
-	WorkflowService_SteerWorkflowRun_FullMethodName = "/provisionr.v1.WorkflowService/SteerWorkflowRun"
+	WorkflowService_ListWorkflows_FullMethodName     = "/provisionr.v1.WorkflowService/ListWorkflows"
+	WorkflowService_GetWorkflow_FullMethodName       = "/provisionr.v1.WorkflowService/GetWorkflow"
+	WorkflowService_DeleteWorkflow_FullMethodName    = "/provisionr.v1.WorkflowService/DeleteWorkflow"
+	WorkflowService_RunWorkflow_FullMethodName       = "/provisionr.v1.WorkflowService/RunWorkflow"
+	WorkflowService_SteerWorkflow_FullMethodName     = "/provisionr.v1.WorkflowService/SteerWorkflow"
+	WorkflowService_ListWorkflowRuns_FullMethodName  = "/provisionr.v1.WorkflowService/ListWorkflowRuns"
+	WorkflowService_GetWorkflowRun_FullMethodName    = "/provisionr.v1.WorkflowService/GetWorkflowRun"
+	WorkflowService_GetWorkflowOutput_FullMethodName = "/provisionr.v1.WorkflowService/GetWorkflowOutput"
+	WorkflowService_GetWorkflowFiles_FullMethodName  = "/provisionr.v1.WorkflowService/GetWorkflowFiles"
+	WorkflowService_AnswerApproval_FullMethodName    = "/provisionr.v1.WorkflowService/AnswerApproval"
+	WorkflowService_SteerWorkflowRun_FullMethodName  = "/provisionr.v1.WorkflowService/SteerWorkflowRun"
 )
 
 // WorkflowServiceClient is the client API for WorkflowService service.
@@ -2713,10 +2755,14 @@ type WorkflowServiceClient interface {
 	DeleteWorkflow(ctx context.Context, in *DeleteWorkflowRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
 	RunWorkflow(ctx context.Context, in *RunWorkflowRequest, opts ...grpc.CallOption) (*RunWorkflowResponse, error)
+	// SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges the failure of its triggered runs.
+	SteerWorkflow(ctx context.Context, in *SteerWorkflowRequest, opts ...grpc.CallOption) (*Workflow, error)
 	// ListWorkflowRuns lists runs, newest first, without their output.
 	ListWorkflowRuns(ctx context.Context, in *ListWorkflowRunsRequest, opts ...grpc.CallOption) (*ListWorkflowRunsResponse, error)
 	// GetWorkflowRun returns a run without the contents of collected files. Output requires the workflow's role.
 	GetWorkflowRun(ctx context.Context, in *GetWorkflowRunRequest, opts ...grpc.CallOption) (*WorkflowRun, error)
+	// GetWorkflowOutput streams what a run's commands have printed, with secrets masked. It requires the workflow's role.
+	GetWorkflowOutput(ctx context.Context, in *GetWorkflowOutputRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WorkflowOutput], error)
 	// GetWorkflowFiles streams the files that a run has collected.
 	GetWorkflowFiles(ctx context.Context, in *GetWorkflowFilesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WorkflowFile], error)
 	// AnswerApproval approves or rejects a run that is waiting.
@@ -2773,6 +2819,16 @@ func (c *workflowServiceClient) RunWorkflow(ctx context.Context, in *RunWorkflow
 	return out, nil
 }
 
+func (c *workflowServiceClient) SteerWorkflow(ctx context.Context, in *SteerWorkflowRequest, opts ...grpc.CallOption) (*Workflow, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Workflow)
+	err := c.cc.Invoke(ctx, WorkflowService_SteerWorkflow_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *workflowServiceClient) ListWorkflowRuns(ctx context.Context, in *ListWorkflowRunsRequest, opts ...grpc.CallOption) (*ListWorkflowRunsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListWorkflowRunsResponse)
@@ -2793,9 +2849,28 @@ func (c *workflowServiceClient) GetWorkflowRun(ctx context.Context, in *GetWorkf
 	return out, nil
 }
 
+func (c *workflowServiceClient) GetWorkflowOutput(ctx context.Context, in *GetWorkflowOutputRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WorkflowOutput], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &WorkflowService_ServiceDesc.Streams[0], WorkflowService_GetWorkflowOutput_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[GetWorkflowOutputRequest, WorkflowOutput]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WorkflowService_GetWorkflowOutputClient = grpc.ServerStreamingClient[WorkflowOutput]
+
 func (c *workflowServiceClient) GetWorkflowFiles(ctx context.Context, in *GetWorkflowFilesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WorkflowFile], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &WorkflowService_ServiceDesc.Streams[0], WorkflowService_GetWorkflowFiles_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &WorkflowService_ServiceDesc.Streams[1], WorkflowService_GetWorkflowFiles_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2844,10 +2919,14 @@ type WorkflowServiceServer interface {
 	DeleteWorkflow(context.Context, *DeleteWorkflowRequest) (*WriteResponse, error)
 	// RunWorkflow starts a run and returns at once. The :webhook path reads the request from the query and ignores the body.
 	RunWorkflow(context.Context, *RunWorkflowRequest) (*RunWorkflowResponse, error)
+	// SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges the failure of its triggered runs.
+	SteerWorkflow(context.Context, *SteerWorkflowRequest) (*Workflow, error)
 	// ListWorkflowRuns lists runs, newest first, without their output.
 	ListWorkflowRuns(context.Context, *ListWorkflowRunsRequest) (*ListWorkflowRunsResponse, error)
 	// GetWorkflowRun returns a run without the contents of collected files. Output requires the workflow's role.
 	GetWorkflowRun(context.Context, *GetWorkflowRunRequest) (*WorkflowRun, error)
+	// GetWorkflowOutput streams what a run's commands have printed, with secrets masked. It requires the workflow's role.
+	GetWorkflowOutput(*GetWorkflowOutputRequest, grpc.ServerStreamingServer[WorkflowOutput]) error
 	// GetWorkflowFiles streams the files that a run has collected.
 	GetWorkflowFiles(*GetWorkflowFilesRequest, grpc.ServerStreamingServer[WorkflowFile]) error
 	// AnswerApproval approves or rejects a run that is waiting.
@@ -2876,11 +2955,17 @@ func (UnimplementedWorkflowServiceServer) DeleteWorkflow(context.Context, *Delet
 func (UnimplementedWorkflowServiceServer) RunWorkflow(context.Context, *RunWorkflowRequest) (*RunWorkflowResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RunWorkflow not implemented")
 }
+func (UnimplementedWorkflowServiceServer) SteerWorkflow(context.Context, *SteerWorkflowRequest) (*Workflow, error) {
+	return nil, status.Error(codes.Unimplemented, "method SteerWorkflow not implemented")
+}
 func (UnimplementedWorkflowServiceServer) ListWorkflowRuns(context.Context, *ListWorkflowRunsRequest) (*ListWorkflowRunsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListWorkflowRuns not implemented")
 }
 func (UnimplementedWorkflowServiceServer) GetWorkflowRun(context.Context, *GetWorkflowRunRequest) (*WorkflowRun, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetWorkflowRun not implemented")
+}
+func (UnimplementedWorkflowServiceServer) GetWorkflowOutput(*GetWorkflowOutputRequest, grpc.ServerStreamingServer[WorkflowOutput]) error {
+	return status.Error(codes.Unimplemented, "method GetWorkflowOutput not implemented")
 }
 func (UnimplementedWorkflowServiceServer) GetWorkflowFiles(*GetWorkflowFilesRequest, grpc.ServerStreamingServer[WorkflowFile]) error {
 	return status.Error(codes.Unimplemented, "method GetWorkflowFiles not implemented")
@@ -2984,6 +3069,24 @@ func _WorkflowService_RunWorkflow_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _WorkflowService_SteerWorkflow_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SteerWorkflowRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WorkflowServiceServer).SteerWorkflow(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WorkflowService_SteerWorkflow_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WorkflowServiceServer).SteerWorkflow(ctx, req.(*SteerWorkflowRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _WorkflowService_ListWorkflowRuns_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListWorkflowRunsRequest)
 	if err := dec(in); err != nil {
@@ -3019,6 +3122,17 @@ func _WorkflowService_GetWorkflowRun_Handler(srv interface{}, ctx context.Contex
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _WorkflowService_GetWorkflowOutput_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(GetWorkflowOutputRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(WorkflowServiceServer).GetWorkflowOutput(m, &grpc.GenericServerStream[GetWorkflowOutputRequest, WorkflowOutput]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type WorkflowService_GetWorkflowOutputServer = grpc.ServerStreamingServer[WorkflowOutput]
 
 func _WorkflowService_GetWorkflowFiles_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(GetWorkflowFilesRequest)
@@ -3091,6 +3205,10 @@ var WorkflowService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _WorkflowService_RunWorkflow_Handler,
 		},
 		{
+			MethodName: "SteerWorkflow",
+			Handler:    _WorkflowService_SteerWorkflow_Handler,
+		},
+		{
 			MethodName: "ListWorkflowRuns",
 			Handler:    _WorkflowService_ListWorkflowRuns_Handler,
 		},
@@ -3108,6 +3226,11 @@ var WorkflowService_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "GetWorkflowOutput",
+			Handler:       _WorkflowService_GetWorkflowOutput_Handler,
+			ServerStreams: true,
+		},
 		{
 			StreamName:    "GetWorkflowFiles",
 			Handler:       _WorkflowService_GetWorkflowFiles_Handler,
@@ -3388,6 +3511,7 @@ const (
 	ClusterService_SaveSnapshot_FullMethodName       = "/provisionr.v1.ClusterService/SaveSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName    = "/provisionr.v1.ClusterService/RestoreSnapshot"
 	ClusterService_SetLogLevel_FullMethodName        = "/provisionr.v1.ClusterService/SetLogLevel"
+	ClusterService_SendTestNotice_FullMethodName     = "/provisionr.v1.ClusterService/SendTestNotice"
 	ClusterService_ListAuditRecords_FullMethodName   = "/provisionr.v1.ClusterService/ListAuditRecords"
 	ClusterService_ExportAuditTrail_FullMethodName   = "/provisionr.v1.ClusterService/ExportAuditTrail"
 )
@@ -3415,6 +3539,8 @@ type ClusterServiceClient interface {
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error)
+	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+	SendTestNotice(ctx context.Context, in *SendTestNoticeRequest, opts ...grpc.CallOption) (*SendTestNoticeResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error)
 	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
@@ -3531,6 +3657,16 @@ func (c *clusterServiceClient) SetLogLevel(ctx context.Context, in *SetLogLevelR
 	return out, nil
 }
 
+func (c *clusterServiceClient) SendTestNotice(ctx context.Context, in *SendTestNoticeRequest, opts ...grpc.CallOption) (*SendTestNoticeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendTestNoticeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_SendTestNotice_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditRecordsResponse)
@@ -3583,6 +3719,8 @@ type ClusterServiceServer interface {
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error)
+	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+	SendTestNotice(context.Context, *SendTestNoticeRequest) (*SendTestNoticeResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error)
 	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
@@ -3623,6 +3761,9 @@ func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingSer
 }
 func (UnimplementedClusterServiceServer) SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLogLevel not implemented")
+}
+func (UnimplementedClusterServiceServer) SendTestNotice(context.Context, *SendTestNoticeRequest) (*SendTestNoticeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendTestNotice not implemented")
 }
 func (UnimplementedClusterServiceServer) ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditRecords not implemented")
@@ -3795,6 +3936,24 @@ func _ClusterService_SetLogLevel_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_SendTestNotice_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendTestNoticeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).SendTestNotice(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_SendTestNotice_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).SendTestNotice(ctx, req.(*SendTestNoticeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_ListAuditRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditRecordsRequest)
 	if err := dec(in); err != nil {
@@ -3858,6 +4017,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetLogLevel",
 			Handler:    _ClusterService_SetLogLevel_Handler,
+		},
+		{
+			MethodName: "SendTestNotice",
+			Handler:    _ClusterService_SendTestNotice_Handler,
 		},
 		{
 			MethodName: "ListAuditRecords",

@@ -193,9 +193,10 @@ type WorkflowParameter struct {
 	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	// What the value means.
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// One of text, number, pool and machine. A pool or machine must exist. Default: text.
+	// One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the
+	// environment of commands, and is deleted when the run ends. Default: text.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	// The value if none is given. A parameter without a default is required.
+	// The value if none is given; for a secret, the name of a stored secret. A parameter without a default is required.
 	Default *string `protobuf:"bytes,3,opt,name=default,proto3,oneof" json:"default,omitempty"`
 	// The allowed values. Default: any.
 	Choices       []string `protobuf:"bytes,4,rep,name=choices,proto3" json:"choices,omitempty"`
@@ -285,13 +286,15 @@ type WorkflowStep struct {
 	Call *HttpCall `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
 	// Resizes a pool and waits until it is ready.
 	Scale *ScaleTo `protobuf:"bytes,7,opt,name=scale,proto3" json:"scale,omitempty"`
-	// Applies this manifest (a template) and waits until its pools are ready.
+	// Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the
+	// pool's own templates are left for the pool.
 	Apply string `protobuf:"bytes,8,opt,name=apply,proto3" json:"apply,omitempty"`
 	// Runs another workflow and waits for it.
 	Workflow *Subflow `protobuf:"bytes,9,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	// Runs a Rundeck job and waits for it.
 	Rundeck *RundeckJob `protobuf:"bytes,10,opt,name=rundeck,proto3" json:"rundeck,omitempty"`
-	// A template. The step is skipped if it renders as empty, false or 0.
+	// A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that
+	// spells neither false nor true counts as true, with a warning.
 	If string `protobuf:"bytes,20,opt,name=if,proto3" json:"if,omitempty"`
 	// The time limit of the step. Default: 24h, or 72h for an approval.
 	Timeout *durationpb.Duration `protobuf:"bytes,21,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -439,7 +442,7 @@ type MachineWork struct {
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	// The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool's safety.maxUnavailable
 	// with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once,
-	// outside that budget, like exec.
+	// outside that budget, like exec. In waves, the agent repairs nothing while the machine's commands run, so they can stop a service.
 	Waves []string `protobuf:"bytes,6,rep,name=waves,proto3" json:"waves,omitempty"`
 	// A command that succeeds on the machines that should go last, such as a leader. It runs before each wave.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
@@ -567,7 +570,8 @@ type MachineStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A command and its arguments, each a template. Runs without a shell.
 	Run []string `protobuf:"bytes,1,rep,name=run,proto3" json:"run,omitempty"`
-	// A script for /bin/sh -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.
+	// A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the
+	// environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.
 	Script string `protobuf:"bytes,2,opt,name=script,proto3" json:"script,omitempty"`
 	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -577,8 +581,8 @@ type MachineStep struct {
 	Secrets map[string]string `protobuf:"bytes,5,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Files to store with the run after the command has ended, at most 1 MiB per command and machine.
 	Collect []string `protobuf:"bytes,6,rep,name=collect,proto3" json:"collect,omitempty"`
-	// The time limit of each attempt. A command that exceeds it is killed with its child processes. Default: 5m, or 20m for an
-	// action.
+	// The time limit of each attempt. All processes of a command that exceeds it get SIGTERM, and SIGKILL ten seconds later.
+	// Default: 5m, or 20m for an action.
 	Timeout *durationpb.Duration `protobuf:"bytes,7,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// How often to repeat the step after a failure. Default: 0.
 	Retries       uint32 `protobuf:"varint,8,opt,name=retries,proto3" json:"retries,omitempty"`
@@ -844,7 +848,7 @@ type HttpCall struct {
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// The HTTP method. Default: POST.
 	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
-	// The request body. A template.
+	// The request body. A template. Parameters and outputs are escaped in JSON, which is the default content type, in XML and in forms.
 	Body string `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
 	// Additional request headers.
 	Headers map[string]string `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1105,8 +1109,8 @@ func (x *RundeckJob) GetToken() string {
 // WorkflowTrigger starts runs. Exactly one of schedule and event is required.
 type WorkflowTrigger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Five fields as in crontab(5): minute, hour, day of month, month, day of week. Missed times are reported and not made up
-	// for.
+	// As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not
+	// made up for.
 	Schedule string `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The time zone of the schedule, for example Europe/Berlin. Default: UTC.
 	Timezone string `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
@@ -1195,7 +1199,11 @@ type WorkflowStatus struct {
 	// The time up to which schedules were handled.
 	SeenTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=seen_time,json=seenTime,proto3" json:"seen_time,omitempty"`
 	// The latest firing of each trigger that has fired.
-	Firings       []*TriggerFiring `protobuf:"bytes,4,rep,name=firings,proto3" json:"firings,omitempty"`
+	Firings []*TriggerFiring `protobuf:"bytes,4,rep,name=firings,proto3" json:"firings,omitempty"`
+	// Set while the workflow's schedules start no runs.
+	Suspension *Suspension `protobuf:"bytes,5,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	// Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
+	Failure       *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1258,6 +1266,179 @@ func (x *WorkflowStatus) GetFirings() []*TriggerFiring {
 	return nil
 }
 
+func (x *WorkflowStatus) GetSuspension() *Suspension {
+	if x != nil {
+		return x.Suspension
+	}
+	return nil
+}
+
+func (x *WorkflowStatus) GetFailure() *TriggerFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+// Suspension records who suspended a workflow's schedules.
+type Suspension struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	By     string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	Since  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	// When the schedules resume by themselves. Unset if they do not.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspension) Reset() {
+	*x = Suspension{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspension) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspension) ProtoMessage() {}
+
+func (x *Suspension) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
+func (*Suspension) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Suspension) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Suspension) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Suspension) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Suspension) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+// TriggerFailure describes the failures of runs that nobody was watching.
+type TriggerFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The latest run that failed. Empty if none could start.
+	Run    string `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// How many failed in a row.
+	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// When the first and the latest of them failed.
+	Since    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// The trigger of the latest, as in WorkflowRun.cause.
+	Cause         string `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TriggerFailure) Reset() {
+	*x = TriggerFailure{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TriggerFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TriggerFailure) ProtoMessage() {}
+
+func (x *TriggerFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TriggerFailure.ProtoReflect.Descriptor instead.
+func (*TriggerFailure) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TriggerFailure) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *TriggerFailure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *TriggerFailure) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *TriggerFailure) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *TriggerFailure) GetLastTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastTime
+	}
+	return nil
+}
+
+func (x *TriggerFailure) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // TriggerFiring records that a trigger started a run.
 type TriggerFiring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1271,7 +1452,7 @@ type TriggerFiring struct {
 
 func (x *TriggerFiring) Reset() {
 	*x = TriggerFiring{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1464,7 @@ func (x *TriggerFiring) String() string {
 func (*TriggerFiring) ProtoMessage() {}
 
 func (x *TriggerFiring) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1477,7 @@ func (x *TriggerFiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerFiring.ProtoReflect.Descriptor instead.
 func (*TriggerFiring) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TriggerFiring) GetTrigger() uint32 {
@@ -1324,9 +1505,10 @@ func (x *TriggerFiring) GetRun() string {
 type WorkflowRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name is the workflow's name followed by a number.
-	Metadata   *Metadata         `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	Workflow   string            `protobuf:"bytes,2,opt,name=workflow,proto3" json:"workflow,omitempty"`
-	Spec       *WorkflowSpec     `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	Metadata *Metadata     `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Workflow string        `protobuf:"bytes,2,opt,name=workflow,proto3" json:"workflow,omitempty"`
+	Spec     *WorkflowSpec `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
+	// A secret parameter has the name of the secret that holds its value.
 	Parameters map[string]string `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Starter    *Caller           `protobuf:"bytes,5,opt,name=starter,proto3" json:"starter,omitempty"`
 	// The trigger or run that started this one, if any.
@@ -1359,7 +1541,7 @@ type WorkflowRun struct {
 
 func (x *WorkflowRun) Reset() {
 	*x = WorkflowRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1553,7 @@ func (x *WorkflowRun) String() string {
 func (*WorkflowRun) ProtoMessage() {}
 
 func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1566,7 @@ func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowRun.ProtoReflect.Descriptor instead.
 func (*WorkflowRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WorkflowRun) GetMetadata() *Metadata {
@@ -1524,7 +1706,7 @@ type StepMachines struct {
 
 func (x *StepMachines) Reset() {
 	*x = StepMachines{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1718,7 @@ func (x *StepMachines) String() string {
 func (*StepMachines) ProtoMessage() {}
 
 func (x *StepMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1731,7 @@ func (x *StepMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepMachines.ProtoReflect.Descriptor instead.
 func (*StepMachines) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StepMachines) GetStep() uint32 {
@@ -1588,14 +1770,18 @@ type StepRun struct {
 	Wave uint32 `protobuf:"varint,12,opt,name=wave,proto3" json:"wave,omitempty"`
 	Gate *Gate  `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The name of the child run or the ID of the Rundeck execution.
-	Handle        string `protobuf:"bytes,15,opt,name=handle,proto3" json:"handle,omitempty"`
+	Handle string `protobuf:"bytes,15,opt,name=handle,proto3" json:"handle,omitempty"`
+	// What may not have been meant, such as a condition that is neither true nor false.
+	Warnings []string `protobuf:"bytes,16,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Why later steps cannot read the output whole, if they cannot.
+	OutputProblem string `protobuf:"bytes,17,opt,name=output_problem,json=outputProblem,proto3" json:"output_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepRun) Reset() {
 	*x = StepRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1793,7 @@ func (x *StepRun) String() string {
 func (*StepRun) ProtoMessage() {}
 
 func (x *StepRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1806,7 @@ func (x *StepRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRun.ProtoReflect.Descriptor instead.
 func (*StepRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StepRun) GetStep() uint32 {
@@ -1721,6 +1907,20 @@ func (x *StepRun) GetHandle() string {
 	return ""
 }
 
+func (x *StepRun) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StepRun) GetOutputProblem() string {
+	if x != nil {
+		return x.OutputProblem
+	}
+	return ""
+}
+
 // MachineRun is the progress of a machine in a step.
 type MachineRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1746,7 +1946,7 @@ type MachineRun struct {
 
 func (x *MachineRun) Reset() {
 	*x = MachineRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1958,7 @@ func (x *MachineRun) String() string {
 func (*MachineRun) ProtoMessage() {}
 
 func (x *MachineRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1971,7 @@ func (x *MachineRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRun.ProtoReflect.Descriptor instead.
 func (*MachineRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MachineRun) GetId() string {
@@ -1856,19 +2056,27 @@ type CommandResult struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Command string                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	Exit    int32                  `protobuf:"varint,2,opt,name=exit,proto3" json:"exit,omitempty"`
-	// The last 16 KiB of standard output and standard error.
-	Output        string                 `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	Error         string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	Files         []*CollectedFile       `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
-	Started       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
-	Ended         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
+	// The last 16 KiB of standard output and standard error. GetWorkflowOutput has all of it.
+	Output  string                 `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Error   string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Files   []*CollectedFile       `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
+	Started *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
+	Ended   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
+	// Identifies the command's output, which is stored outside the run's record.
+	Log string `protobuf:"bytes,8,opt,name=log,proto3" json:"log,omitempty"`
+	// How many bytes the command printed.
+	Printed uint64 `protobuf:"varint,9,opt,name=printed,proto3" json:"printed,omitempty"`
+	// The end of standard output, if a later step reads it.
+	Stdout []byte `protobuf:"bytes,10,opt,name=stdout,proto3" json:"stdout,omitempty"`
+	// How many bytes of standard output precede that end.
+	StdoutCut     uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +2088,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +2101,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CommandResult) GetCommand() string {
@@ -1945,6 +2153,34 @@ func (x *CommandResult) GetEnded() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *CommandResult) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *CommandResult) GetPrinted() uint64 {
+	if x != nil {
+		return x.Printed
+	}
+	return 0
+}
+
+func (x *CommandResult) GetStdout() []byte {
+	if x != nil {
+		return x.Stdout
+	}
+	return nil
+}
+
+func (x *CommandResult) GetStdoutCut() uint64 {
+	if x != nil {
+		return x.StdoutCut
+	}
+	return 0
+}
+
 // CollectedFile is a file that was collected from a machine.
 type CollectedFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1959,7 +2195,7 @@ type CollectedFile struct {
 
 func (x *CollectedFile) Reset() {
 	*x = CollectedFile{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2207,7 @@ func (x *CollectedFile) String() string {
 func (*CollectedFile) ProtoMessage() {}
 
 func (x *CollectedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2220,7 @@ func (x *CollectedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectedFile.ProtoReflect.Descriptor instead.
 func (*CollectedFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CollectedFile) GetPath() string {
@@ -2019,18 +2255,20 @@ func (x *CollectedFile) GetError() string {
 type Gate struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Approval *Approval              `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
-	// What approvers see: the message and the remaining steps. A change voids earlier answers.
-	Shown         []string               `protobuf:"bytes,2,rep,name=shown,proto3" json:"shown,omitempty"`
-	Asked         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=asked,proto3" json:"asked,omitempty"`
-	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
-	Answers       []*ApprovalAnswer      `protobuf:"bytes,5,rep,name=answers,proto3" json:"answers,omitempty"`
+	// What approvers see: the message, a line for each remaining step, and the plan's fingerprint. A change voids earlier answers.
+	Shown   []string               `protobuf:"bytes,2,rep,name=shown,proto3" json:"shown,omitempty"`
+	Asked   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=asked,proto3" json:"asked,omitempty"`
+	Expires *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	Answers []*ApprovalAnswer      `protobuf:"bytes,5,rep,name=answers,proto3" json:"answers,omitempty"`
+	// Exactly what the run has left to do. Only those who may answer or read the run's output see it.
+	Plan          []*StepPlan `protobuf:"bytes,6,rep,name=plan,proto3" json:"plan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2280,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2293,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Gate) GetApproval() *Approval {
@@ -2093,6 +2331,275 @@ func (x *Gate) GetAnswers() []*ApprovalAnswer {
 	return nil
 }
 
+func (x *Gate) GetPlan() []*StepPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+// StepPlan is what a step will do, with its templates rendered.
+type StepPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index in spec.steps.
+	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The step in one line.
+	Summary string `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The account that runs its commands, or the user in whose name it changes pools.
+	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	// The machines, wave by wave.
+	Waves []*PlannedWave `protobuf:"bytes,5,rep,name=waves,proto3" json:"waves,omitempty"`
+	// What the step does, in order.
+	Actions []*PlannedAction `protobuf:"bytes,6,rep,name=actions,proto3" json:"actions,omitempty"`
+	// What it does if the run ends without success.
+	Undo []*PlannedAction `protobuf:"bytes,7,rep,name=undo,proto3" json:"undo,omitempty"`
+	// The plan of an apply or scale step.
+	Changes []*Change `protobuf:"bytes,8,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The steps of the workflow that it runs.
+	Steps []*StepPlan `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
+	// What cannot be known before the step begins, such as the output of an earlier step, and what else approvers should know.
+	Notes []string `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
+	// A hash of what is compared when the step begins. If it differs then, the run asks again.
+	Fingerprint   string `protobuf:"bytes,11,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepPlan) Reset() {
+	*x = StepPlan{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepPlan) ProtoMessage() {}
+
+func (x *StepPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepPlan.ProtoReflect.Descriptor instead.
+func (*StepPlan) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *StepPlan) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *StepPlan) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StepPlan) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *StepPlan) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *StepPlan) GetWaves() []*PlannedWave {
+	if x != nil {
+		return x.Waves
+	}
+	return nil
+}
+
+func (x *StepPlan) GetActions() []*PlannedAction {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
+}
+
+func (x *StepPlan) GetUndo() []*PlannedAction {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+func (x *StepPlan) GetChanges() []*Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *StepPlan) GetSteps() []*StepPlan {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *StepPlan) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *StepPlan) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+// PlannedWave names the machines that work at the same time.
+type PlannedWave struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Machines      []string               `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlannedWave) Reset() {
+	*x = PlannedWave{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlannedWave) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlannedWave) ProtoMessage() {}
+
+func (x *PlannedWave) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlannedWave.ProtoReflect.Descriptor instead.
+func (*PlannedWave) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *PlannedWave) GetMachines() []string {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+// PlannedAction is one command, script, request, manifest, action or wait.
+type PlannedAction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of run, script, action, wait, last, call, tell, apply and rundeck.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The whole text.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// The machines that this text is for. Empty if it is the same for all.
+	Machines []string `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	// The variables that a command gets, as NAME=VALUE. Secrets appear by name.
+	Environment []string `protobuf:"bytes,4,rep,name=environment,proto3" json:"environment,omitempty"`
+	// Its time limit, retries and collected files, in words.
+	Settings      string `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlannedAction) Reset() {
+	*x = PlannedAction{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlannedAction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlannedAction) ProtoMessage() {}
+
+func (x *PlannedAction) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlannedAction.ProtoReflect.Descriptor instead.
+func (*PlannedAction) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *PlannedAction) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *PlannedAction) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *PlannedAction) GetMachines() []string {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+func (x *PlannedAction) GetEnvironment() []string {
+	if x != nil {
+		return x.Environment
+	}
+	return nil
+}
+
+func (x *PlannedAction) GetSettings() string {
+	if x != nil {
+		return x.Settings
+	}
+	return ""
+}
+
 // ApprovalAnswer is one user's approval or rejection.
 type ApprovalAnswer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -2108,7 +2615,7 @@ type ApprovalAnswer struct {
 
 func (x *ApprovalAnswer) Reset() {
 	*x = ApprovalAnswer{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2627,7 @@ func (x *ApprovalAnswer) String() string {
 func (*ApprovalAnswer) ProtoMessage() {}
 
 func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2640,7 @@ func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalAnswer.ProtoReflect.Descriptor instead.
 func (*ApprovalAnswer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ApprovalAnswer) GetCaller() *Caller {
@@ -2175,7 +2682,7 @@ var File_provisionr_v1_workflow_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\n" +
-	"\x1cprovisionr/v1/workflow.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xec\x01\n" +
+	"\x1cprovisionr/v1/workflow.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1aprovisionr/v1/change.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xec\x01\n" +
 	"\bWorkflow\x12\x1f\n" +
 	"\vapi_version\x18\x01 \x01(\tR\n" +
 	"apiVersion\x12\x12\n" +
@@ -2191,11 +2698,11 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05steps\x18\x03 \x03(\v2\x1b.provisionr.v1.WorkflowStepB\n" +
 	"\xbaH\a\x92\x01\x04\b\x01\x10dR\x05steps\x12D\n" +
 	"\btriggers\x18\x04 \x03(\v2\x1e.provisionr.v1.WorkflowTriggerB\b\xbaH\x05\x92\x01\x02\x10\x10R\btriggers\x125\n" +
-	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\"\x92\x02\n" +
+	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\"\xa3\x02\n" +
 	"\x11WorkflowParameter\x127\n" +
 	"\x04name\x18\x05 \x01(\tB#\xbaH \xc8\x01\x01r\x1b\x18(2\x17^[A-Za-z][A-Za-z0-9_]*$R\x04name\x12*\n" +
-	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x128\n" +
-	"\x04type\x18\x02 \x01(\tB$\xbaH!r\x1fR\x00R\x04textR\x06numberR\x04poolR\amachineR\x04type\x12'\n" +
+	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12I\n" +
+	"\x04type\x18\x02 \x01(\tB5\xbaH2r0R\x00R\x04textR\x06numberR\abooleanR\x06secretR\x04poolR\amachineR\x04type\x12'\n" +
 	"\adefault\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80 H\x00R\adefault\x88\x01\x01\x12)\n" +
 	"\achoices\x18\x04 \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\achoicesB\n" +
 	"\n" +
@@ -2305,13 +2812,30 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"parameters\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb4\x02\n" +
 	"\x0eWorkflowStatus\x12\x12\n" +
 	"\x04runs\x18\x01 \x01(\x04R\x04runs\x12\x1d\n" +
 	"\n" +
 	"seen_event\x18\x02 \x01(\x04R\tseenEvent\x127\n" +
 	"\tseen_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bseenTime\x126\n" +
-	"\afirings\x18\x04 \x03(\v2\x1c.provisionr.v1.TriggerFiringR\afirings\"k\n" +
+	"\afirings\x18\x04 \x03(\v2\x1c.provisionr.v1.TriggerFiringR\afirings\x12?\n" +
+	"\n" +
+	"suspension\x18\x05 \x01(\v2\x19.provisionr.v1.SuspensionB\x04\xb0\xed\x18\x06R\n" +
+	"suspension\x12=\n" +
+	"\afailure\x18\x06 \x01(\v2\x1d.provisionr.v1.TriggerFailureB\x04\xb0\xed\x18\x06R\afailure\"\x98\x01\n" +
+	"\n" +
+	"Suspension\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xd1\x01\n" +
+	"\x0eTriggerFailure\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x127\n" +
+	"\tlast_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x14\n" +
+	"\x05cause\x18\x06 \x01(\tR\x05cause\"k\n" +
 	"\rTriggerFiring\x12\x18\n" +
 	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
@@ -2343,7 +2867,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
 	"\fStepMachines\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\tR\x05names\"\xd5\x03\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\xa4\x04\n" +
 	"\aStepRun\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2359,7 +2883,9 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bmachines\x18\v \x03(\v2\x19.provisionr.v1.MachineRunR\bmachines\x12\x12\n" +
 	"\x04wave\x18\f \x01(\rR\x04wave\x12'\n" +
 	"\x04gate\x18\x0e \x01(\v2\x13.provisionr.v1.GateR\x04gate\x12\x16\n" +
-	"\x06handle\x18\x0f \x01(\tR\x06handle\"\xfd\x02\n" +
+	"\x06handle\x18\x0f \x01(\tR\x06handle\x12 \n" +
+	"\bwarnings\x18\x10 \x03(\tB\x04\xb0\xed\x18\x06R\bwarnings\x12+\n" +
+	"\x0eoutput_problem\x18\x11 \x01(\tB\x04\xb0\xed\x18\x06R\routputProblem\"\xfd\x02\n" +
 	"\n" +
 	"MachineRun\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -2373,7 +2899,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bdeadline\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x126\n" +
 	"\aresults\x18\n" +
 	" \x03(\v2\x1c.provisionr.v1.CommandResultR\aresults\x12\x17\n" +
-	"\aboot_id\x18\v \x01(\tR\x06bootId\"\x87\x02\n" +
+	"\aboot_id\x18\v \x01(\tR\x06bootId\"\x82\x03\n" +
 	"\rCommandResult\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x12\n" +
 	"\x04exit\x18\x02 \x01(\x05R\x04exit\x12\x16\n" +
@@ -2381,18 +2907,46 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x122\n" +
 	"\x05files\x18\x05 \x03(\v2\x1c.provisionr.v1.CollectedFileR\x05files\x124\n" +
 	"\astarted\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
-	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"a\n" +
+	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x16\n" +
+	"\x03log\x18\b \x01(\tB\x04\xb0\xed\x18\x06R\x03log\x12\x1e\n" +
+	"\aprinted\x18\t \x01(\x04B\x04\xb0\xed\x18\x06R\aprinted\x12\x1c\n" +
+	"\x06stdout\x18\n" +
+	" \x01(\fB\x04\xb0\xed\x18\x06R\x06stdout\x12#\n" +
+	"\n" +
+	"stdout_cut\x18\v \x01(\x04B\x04\xb0\xed\x18\x06R\tstdoutCut\"a\n" +
 	"\rCollectedFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\xf2\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xa5\x02\n" +
 	"\x04Gate\x123\n" +
 	"\bapproval\x18\x01 \x01(\v2\x17.provisionr.v1.ApprovalR\bapproval\x12\x14\n" +
 	"\x05shown\x18\x02 \x03(\tR\x05shown\x120\n" +
 	"\x05asked\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05asked\x124\n" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x127\n" +
-	"\aanswers\x18\x05 \x03(\v2\x1d.provisionr.v1.ApprovalAnswerR\aanswers\"\xb9\x01\n" +
+	"\aanswers\x18\x05 \x03(\v2\x1d.provisionr.v1.ApprovalAnswerR\aanswers\x121\n" +
+	"\x04plan\x18\x06 \x03(\v2\x17.provisionr.v1.StepPlanB\x04\xb0\xed\x18\x06R\x04plan\"\x94\x03\n" +
+	"\bStepPlan\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\asummary\x18\x03 \x01(\tR\asummary\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x120\n" +
+	"\x05waves\x18\x05 \x03(\v2\x1a.provisionr.v1.PlannedWaveR\x05waves\x126\n" +
+	"\aactions\x18\x06 \x03(\v2\x1c.provisionr.v1.PlannedActionR\aactions\x120\n" +
+	"\x04undo\x18\a \x03(\v2\x1c.provisionr.v1.PlannedActionR\x04undo\x12/\n" +
+	"\achanges\x18\b \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x12-\n" +
+	"\x05steps\x18\t \x03(\v2\x17.provisionr.v1.StepPlanR\x05steps\x12\x14\n" +
+	"\x05notes\x18\n" +
+	" \x03(\tR\x05notes\x12 \n" +
+	"\vfingerprint\x18\v \x01(\tR\vfingerprint\")\n" +
+	"\vPlannedWave\x12\x1a\n" +
+	"\bmachines\x18\x01 \x03(\tR\bmachines\"\x91\x01\n" +
+	"\rPlannedAction\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
+	"\bmachines\x18\x03 \x03(\tR\bmachines\x12 \n" +
+	"\venvironment\x18\x04 \x03(\tR\venvironment\x12\x1a\n" +
+	"\bsettings\x18\x05 \x01(\tR\bsettings\"\xb9\x01\n" +
 	"\x0eApprovalAnswer\x12-\n" +
 	"\x06caller\x18\x01 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -2412,7 +2966,7 @@ func file_provisionr_v1_workflow_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_workflow_proto_rawDescData
 }
 
-var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*Workflow)(nil),              // 0: provisionr.v1.Workflow
 	(*WorkflowSpec)(nil),          // 1: provisionr.v1.WorkflowSpec
@@ -2428,37 +2982,43 @@ var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*RundeckJob)(nil),            // 11: provisionr.v1.RundeckJob
 	(*WorkflowTrigger)(nil),       // 12: provisionr.v1.WorkflowTrigger
 	(*WorkflowStatus)(nil),        // 13: provisionr.v1.WorkflowStatus
-	(*TriggerFiring)(nil),         // 14: provisionr.v1.TriggerFiring
-	(*WorkflowRun)(nil),           // 15: provisionr.v1.WorkflowRun
-	(*StepMachines)(nil),          // 16: provisionr.v1.StepMachines
-	(*StepRun)(nil),               // 17: provisionr.v1.StepRun
-	(*MachineRun)(nil),            // 18: provisionr.v1.MachineRun
-	(*CommandResult)(nil),         // 19: provisionr.v1.CommandResult
-	(*CollectedFile)(nil),         // 20: provisionr.v1.CollectedFile
-	(*Gate)(nil),                  // 21: provisionr.v1.Gate
-	(*ApprovalAnswer)(nil),        // 22: provisionr.v1.ApprovalAnswer
-	nil,                           // 23: provisionr.v1.MachineWork.LabelsEntry
-	nil,                           // 24: provisionr.v1.MachineStep.SecretsEntry
-	nil,                           // 25: provisionr.v1.HttpCall.HeadersEntry
-	nil,                           // 26: provisionr.v1.Subflow.ParametersEntry
-	nil,                           // 27: provisionr.v1.RundeckJob.OptionsEntry
-	nil,                           // 28: provisionr.v1.WorkflowTrigger.ParametersEntry
-	nil,                           // 29: provisionr.v1.WorkflowRun.ParametersEntry
-	(*Metadata)(nil),              // 30: provisionr.v1.Metadata
-	(Role)(0),                     // 31: provisionr.v1.Role
-	(*durationpb.Duration)(nil),   // 32: google.protobuf.Duration
-	(*Check)(nil),                 // 33: provisionr.v1.Check
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*Caller)(nil),                // 35: provisionr.v1.Caller
+	(*Suspension)(nil),            // 14: provisionr.v1.Suspension
+	(*TriggerFailure)(nil),        // 15: provisionr.v1.TriggerFailure
+	(*TriggerFiring)(nil),         // 16: provisionr.v1.TriggerFiring
+	(*WorkflowRun)(nil),           // 17: provisionr.v1.WorkflowRun
+	(*StepMachines)(nil),          // 18: provisionr.v1.StepMachines
+	(*StepRun)(nil),               // 19: provisionr.v1.StepRun
+	(*MachineRun)(nil),            // 20: provisionr.v1.MachineRun
+	(*CommandResult)(nil),         // 21: provisionr.v1.CommandResult
+	(*CollectedFile)(nil),         // 22: provisionr.v1.CollectedFile
+	(*Gate)(nil),                  // 23: provisionr.v1.Gate
+	(*StepPlan)(nil),              // 24: provisionr.v1.StepPlan
+	(*PlannedWave)(nil),           // 25: provisionr.v1.PlannedWave
+	(*PlannedAction)(nil),         // 26: provisionr.v1.PlannedAction
+	(*ApprovalAnswer)(nil),        // 27: provisionr.v1.ApprovalAnswer
+	nil,                           // 28: provisionr.v1.MachineWork.LabelsEntry
+	nil,                           // 29: provisionr.v1.MachineStep.SecretsEntry
+	nil,                           // 30: provisionr.v1.HttpCall.HeadersEntry
+	nil,                           // 31: provisionr.v1.Subflow.ParametersEntry
+	nil,                           // 32: provisionr.v1.RundeckJob.OptionsEntry
+	nil,                           // 33: provisionr.v1.WorkflowTrigger.ParametersEntry
+	nil,                           // 34: provisionr.v1.WorkflowRun.ParametersEntry
+	(*Metadata)(nil),              // 35: provisionr.v1.Metadata
+	(Role)(0),                     // 36: provisionr.v1.Role
+	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
+	(*Check)(nil),                 // 38: provisionr.v1.Check
+	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
+	(*Caller)(nil),                // 40: provisionr.v1.Caller
+	(*Change)(nil),                // 41: provisionr.v1.Change
 }
 var file_provisionr_v1_workflow_proto_depIdxs = []int32{
-	30, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
+	35, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
 	1,  // 1: provisionr.v1.Workflow.spec:type_name -> provisionr.v1.WorkflowSpec
 	13, // 2: provisionr.v1.Workflow.status:type_name -> provisionr.v1.WorkflowStatus
 	2,  // 3: provisionr.v1.WorkflowSpec.parameters:type_name -> provisionr.v1.WorkflowParameter
 	3,  // 4: provisionr.v1.WorkflowSpec.steps:type_name -> provisionr.v1.WorkflowStep
 	12, // 5: provisionr.v1.WorkflowSpec.triggers:type_name -> provisionr.v1.WorkflowTrigger
-	31, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
+	36, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
 	4,  // 7: provisionr.v1.WorkflowStep.machines:type_name -> provisionr.v1.MachineWork
 	6,  // 8: provisionr.v1.WorkflowStep.wait:type_name -> provisionr.v1.Wait
 	7,  // 9: provisionr.v1.WorkflowStep.approve:type_name -> provisionr.v1.Approval
@@ -2466,58 +3026,70 @@ var file_provisionr_v1_workflow_proto_depIdxs = []int32{
 	9,  // 11: provisionr.v1.WorkflowStep.scale:type_name -> provisionr.v1.ScaleTo
 	10, // 12: provisionr.v1.WorkflowStep.workflow:type_name -> provisionr.v1.Subflow
 	11, // 13: provisionr.v1.WorkflowStep.rundeck:type_name -> provisionr.v1.RundeckJob
-	32, // 14: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
-	23, // 15: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
+	37, // 14: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
+	28, // 15: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
 	7,  // 16: provisionr.v1.MachineWork.approve:type_name -> provisionr.v1.Approval
 	5,  // 17: provisionr.v1.MachineWork.steps:type_name -> provisionr.v1.MachineStep
 	5,  // 18: provisionr.v1.MachineWork.undo:type_name -> provisionr.v1.MachineStep
 	6,  // 19: provisionr.v1.MachineStep.wait:type_name -> provisionr.v1.Wait
-	24, // 20: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
-	32, // 21: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
-	32, // 22: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
-	33, // 23: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
-	32, // 24: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
-	31, // 25: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
-	32, // 26: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
-	25, // 27: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
-	26, // 28: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
-	27, // 29: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
-	28, // 30: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
-	34, // 31: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
-	14, // 32: provisionr.v1.WorkflowStatus.firings:type_name -> provisionr.v1.TriggerFiring
-	34, // 33: provisionr.v1.TriggerFiring.time:type_name -> google.protobuf.Timestamp
-	30, // 34: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
-	1,  // 35: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
-	29, // 36: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
-	35, // 37: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
-	34, // 38: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
-	34, // 39: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
-	17, // 40: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
-	34, // 41: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
-	16, // 42: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
-	34, // 43: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
-	34, // 44: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
-	34, // 45: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
-	18, // 46: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
-	21, // 47: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
-	34, // 48: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
-	34, // 49: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
-	34, // 50: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
-	19, // 51: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
-	20, // 52: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
-	34, // 53: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
-	34, // 54: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
-	7,  // 55: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
-	34, // 56: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
-	34, // 57: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
-	22, // 58: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
-	35, // 59: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
-	34, // 60: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
-	61, // [61:61] is the sub-list for method output_type
-	61, // [61:61] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	29, // 20: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
+	37, // 21: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
+	37, // 22: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
+	38, // 23: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
+	37, // 24: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
+	36, // 25: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
+	37, // 26: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
+	30, // 27: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
+	31, // 28: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
+	32, // 29: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
+	33, // 30: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
+	39, // 31: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
+	16, // 32: provisionr.v1.WorkflowStatus.firings:type_name -> provisionr.v1.TriggerFiring
+	14, // 33: provisionr.v1.WorkflowStatus.suspension:type_name -> provisionr.v1.Suspension
+	15, // 34: provisionr.v1.WorkflowStatus.failure:type_name -> provisionr.v1.TriggerFailure
+	39, // 35: provisionr.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	39, // 36: provisionr.v1.Suspension.until:type_name -> google.protobuf.Timestamp
+	39, // 37: provisionr.v1.TriggerFailure.since:type_name -> google.protobuf.Timestamp
+	39, // 38: provisionr.v1.TriggerFailure.last_time:type_name -> google.protobuf.Timestamp
+	39, // 39: provisionr.v1.TriggerFiring.time:type_name -> google.protobuf.Timestamp
+	35, // 40: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
+	1,  // 41: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
+	34, // 42: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
+	40, // 43: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
+	39, // 44: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
+	39, // 45: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
+	19, // 46: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
+	39, // 47: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
+	18, // 48: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
+	39, // 49: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
+	39, // 50: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
+	39, // 51: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
+	20, // 52: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
+	23, // 53: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
+	39, // 54: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
+	39, // 55: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
+	39, // 56: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
+	21, // 57: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
+	22, // 58: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
+	39, // 59: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
+	39, // 60: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
+	7,  // 61: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
+	39, // 62: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
+	39, // 63: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
+	27, // 64: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
+	24, // 65: provisionr.v1.Gate.plan:type_name -> provisionr.v1.StepPlan
+	25, // 66: provisionr.v1.StepPlan.waves:type_name -> provisionr.v1.PlannedWave
+	26, // 67: provisionr.v1.StepPlan.actions:type_name -> provisionr.v1.PlannedAction
+	26, // 68: provisionr.v1.StepPlan.undo:type_name -> provisionr.v1.PlannedAction
+	41, // 69: provisionr.v1.StepPlan.changes:type_name -> provisionr.v1.Change
+	24, // 70: provisionr.v1.StepPlan.steps:type_name -> provisionr.v1.StepPlan
+	40, // 71: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
+	39, // 72: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_workflow_proto_init() }
@@ -2526,6 +3098,7 @@ func file_provisionr_v1_workflow_proto_init() {
 		return
 	}
 	file_provisionr_v1_access_proto_init()
+	file_provisionr_v1_change_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
 	file_provisionr_v1_workflow_proto_msgTypes[2].OneofWrappers = []any{}
@@ -2535,7 +3108,7 @@ func file_provisionr_v1_workflow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_workflow_proto_rawDesc), len(file_provisionr_v1_workflow_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

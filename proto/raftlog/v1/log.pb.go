@@ -207,6 +207,8 @@ type Command struct {
 	//	*Command_ExpirePool
 	//	*Command_RecordAccount
 	//	*Command_PinImage
+	//	*Command_HoldMachine
+	//	*Command_SteerWorkflow
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -703,6 +705,24 @@ func (x *Command) GetPinImage() *PinImage {
 	return nil
 }
 
+func (x *Command) GetHoldMachine() *HoldMachine {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_HoldMachine); ok {
+			return x.HoldMachine
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSteerWorkflow() *SteerWorkflow {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SteerWorkflow); ok {
+			return x.SteerWorkflow
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -921,6 +941,14 @@ type Command_PinImage struct {
 	PinImage *PinImage `protobuf:"bytes,81,opt,name=pin_image,json=pinImage,proto3,oneof"`
 }
 
+type Command_HoldMachine struct {
+	HoldMachine *HoldMachine `protobuf:"bytes,82,opt,name=hold_machine,json=holdMachine,proto3,oneof"`
+}
+
+type Command_SteerWorkflow struct {
+	SteerWorkflow *SteerWorkflow `protobuf:"bytes,83,opt,name=steer_workflow,json=steerWorkflow,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -1020,6 +1048,10 @@ func (*Command_ExpirePool) isCommand_Kind() {}
 func (*Command_RecordAccount) isCommand_Kind() {}
 
 func (*Command_PinImage) isCommand_Kind() {}
+
+func (*Command_HoldMachine) isCommand_Kind() {}
+
+func (*Command_SteerWorkflow) isCommand_Kind() {}
 
 // Precondition requires that an object exists or, with absent, that it does not.
 type Precondition struct {
@@ -2415,6 +2447,86 @@ func (x *ReplaceMachine) GetReason() string {
 	return ""
 }
 
+// HoldMachine begins, extends or ends the maintenance hold of a machine.
+type HoldMachine struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Unset to end the hold.
+	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	// Begin it even if that exceeds the pool's safety limits.
+	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	// End it only if its time is up.
+	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldMachine) Reset() {
+	*x = HoldMachine{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldMachine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldMachine) ProtoMessage() {}
+
+func (x *HoldMachine) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
+func (*HoldMachine) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *HoldMachine) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *HoldMachine) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *HoldMachine) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *HoldMachine) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *HoldMachine) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
 // RemoveMachine shrinks a pool by removing the given machine.
 type RemoveMachine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2425,7 +2537,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2549,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2562,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -2471,7 +2583,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2595,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2608,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -2521,7 +2633,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2645,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2658,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -2594,7 +2706,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2718,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2731,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -2635,14 +2747,16 @@ type StartRun struct {
 	Run        *v1.WorkflowRun        `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The index of the trigger that started the run, if any.
-	Trigger       *uint32 `protobuf:"varint,3,opt,name=trigger,proto3,oneof" json:"trigger,omitempty"`
+	Trigger *uint32 `protobuf:"varint,3,opt,name=trigger,proto3,oneof" json:"trigger,omitempty"`
+	// The values of the run's secret parameters. They are stored as secrets until the run ends.
+	Secrets       []*v1.Secret `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2654,7 +2768,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2667,7 +2781,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -2691,6 +2805,83 @@ func (x *StartRun) GetTrigger() uint32 {
 	return 0
 }
 
+func (x *StartRun) GetSecrets() []*v1.Secret {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+// SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges its failure.
+type SteerWorkflow struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Workflow string                 `protobuf:"bytes,1,opt,name=workflow,proto3" json:"workflow,omitempty"`
+	Action   string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
+	Reason   string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When a suspension ends, if it does.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SteerWorkflow) Reset() {
+	*x = SteerWorkflow{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SteerWorkflow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SteerWorkflow) ProtoMessage() {}
+
+func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
+func (*SteerWorkflow) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *SteerWorkflow) GetWorkflow() string {
+	if x != nil {
+		return x.Workflow
+	}
+	return ""
+}
+
+func (x *SteerWorkflow) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *SteerWorkflow) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *SteerWorkflow) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 // SeeTriggers moves the cursor of a workflow's triggers.
 type SeeTriggers struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2705,7 +2896,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2908,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2921,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -2783,7 +2974,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2986,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2999,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -2887,7 +3078,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3090,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3103,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -2948,7 +3139,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3151,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3164,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -3008,7 +3199,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3211,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3224,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -3078,7 +3269,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3281,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3294,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetPhase) GetId() string {
@@ -3224,7 +3415,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3427,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3440,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BindKey) GetId() string {
@@ -3290,7 +3481,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3302,7 +3493,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3315,7 +3506,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Quarantine) GetId() string {
@@ -3342,7 +3533,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3545,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3558,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -3401,7 +3592,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3413,7 +3604,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3426,7 +3617,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -3480,7 +3671,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3492,7 +3683,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3505,7 +3696,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -3536,7 +3727,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3739,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3752,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Authority) GetId() string {
@@ -3615,7 +3806,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +3818,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +3831,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3668,7 +3859,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3871,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3884,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3744,7 +3935,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3756,7 +3947,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3769,7 +3960,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3803,7 +3994,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +4006,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +4019,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -3849,7 +4040,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4052,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4065,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -3897,7 +4088,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3909,7 +4100,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3922,7 +4113,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -3960,7 +4151,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3972,7 +4163,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3985,7 +4176,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -4029,7 +4220,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4232,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4245,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4094,7 +4285,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4106,7 +4297,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4119,7 +4310,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -4140,7 +4331,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4152,7 +4343,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4165,7 +4356,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -4198,7 +4389,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4210,7 +4401,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4223,7 +4414,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -4247,7 +4438,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4259,7 +4450,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4272,7 +4463,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Revocation) GetId() string {
@@ -4305,7 +4496,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4508,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4521,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -4351,7 +4542,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4363,7 +4554,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4376,7 +4567,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -4403,7 +4594,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4606,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4619,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -4449,7 +4640,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4461,7 +4652,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4474,7 +4665,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BootStage) GetId() string {
@@ -4513,7 +4704,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4716,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4729,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4713,7 +4904,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4725,7 +4916,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4738,7 +4929,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4771,7 +4962,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4974,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4987,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -4874,7 +5065,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xaf\x1c\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xe6\x1d\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -4939,7 +5130,9 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolB\x04\xb0\xed\x18\x05H\x00R\n" +
 	"expirePool\x12H\n" +
 	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x12I\n" +
-	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12C\n" +
+	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12S\n" +
+	"\fhold_machine\x18R \x01(\v2\x17.raftlog.v1.HoldMachineB\x15\xb0\xed\x18\x06\xea\xf1\x18\rmachines/{id}H\x00R\vholdMachine\x12`\n" +
+	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x1c\xb0\xed\x18\x06\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
 	"\x04kind\"\x82\x01\n" +
@@ -5043,7 +5236,13 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\b_members\"8\n" +
 	"\x0eReplaceMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1f\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x01\n" +
+	"\vHoldMachine\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\x12\x18\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"\x1f\n" +
 	"\rRemoveMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\xa5\x01\n" +
 	"\n" +
@@ -5062,15 +5261,21 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\v2\x1c.provisionr.v1.ScalingStatusR\x06status\" \n" +
 	"\n" +
 	"ExpirePool\x12\x12\n" +
-	"\x04pool\x18\x01 \x01(\tR\x04pool\"\x83\x01\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\"\xba\x01\n" +
 	"\bStartRun\x12,\n" +
 	"\x03run\x18\x01 \x01(\v2\x1a.provisionr.v1.WorkflowRunR\x03run\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
-	"\atrigger\x18\x03 \x01(\rH\x00R\atrigger\x88\x01\x01B\n" +
+	"\atrigger\x18\x03 \x01(\rH\x00R\atrigger\x88\x01\x01\x125\n" +
+	"\asecrets\x18\x04 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\asecretsB\n" +
 	"\n" +
-	"\b_trigger\"\x87\x01\n" +
+	"\b_trigger\"\x8d\x01\n" +
+	"\rSteerWorkflow\x12\x1a\n" +
+	"\bworkflow\x18\x01 \x01(\tR\bworkflow\x12\x16\n" +
+	"\x06action\x18\x02 \x01(\tR\x06action\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x87\x01\n" +
 	"\vSeeTriggers\x12\x1a\n" +
 	"\bworkflow\x18\x01 \x01(\tR\bworkflow\x12\x14\n" +
 	"\x05event\x18\x02 \x01(\x04R\x05event\x12.\n" +
@@ -5250,7 +5455,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: raftlog.v1.Entry
 	(*Request)(nil),                   // 1: raftlog.v1.Request
@@ -5277,77 +5482,79 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*EndTurn)(nil),                   // 22: raftlog.v1.EndTurn
 	(*SteerRollout)(nil),              // 23: raftlog.v1.SteerRollout
 	(*ReplaceMachine)(nil),            // 24: raftlog.v1.ReplaceMachine
-	(*RemoveMachine)(nil),             // 25: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 26: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 27: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 28: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 29: raftlog.v1.StartRun
-	(*SeeTriggers)(nil),               // 30: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 31: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 32: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 33: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 34: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 35: raftlog.v1.SetPhase
-	(*BindKey)(nil),                   // 36: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 37: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 38: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 39: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 40: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 41: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 42: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 43: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 44: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 45: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 46: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 47: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 48: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 49: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 50: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 51: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 52: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 53: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 54: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 55: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 56: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),                 // 57: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 58: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 59: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 60: raftlog.v1.AppliedRequest
-	nil,                               // 61: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 62: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 63: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 64: provisionr.v1.Caller
-	(*v1.Version)(nil),                // 65: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 66: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 67: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 68: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 69: provisionr.v1.Member
-	(*v1.PinnedImage)(nil),            // 70: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 71: provisionr.v1.Undo
-	(*v1.Notice)(nil),                 // 72: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 73: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 74: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 75: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 76: provisionr.v1.WorkflowRun
-	(*v1.StepRun)(nil),                // 77: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 78: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 79: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 80: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 81: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 82: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 83: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 84: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 85: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 86: provisionr.v1.Facts
-	(*v1.Secret)(nil),                 // 87: provisionr.v1.Secret
-	(*v1.ZoneKey)(nil),                // 88: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),              // 89: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 90: google.protobuf.FieldOptions
+	(*HoldMachine)(nil),               // 25: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 26: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 27: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 28: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 29: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 30: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 31: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 32: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 33: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 34: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 35: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 36: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 37: raftlog.v1.SetPhase
+	(*BindKey)(nil),                   // 38: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 39: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 40: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 41: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 42: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 43: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 44: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 45: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 46: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 47: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 48: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 49: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 50: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 51: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 52: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 53: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 54: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 55: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 56: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 57: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 58: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),                 // 59: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 60: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 61: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 62: raftlog.v1.AppliedRequest
+	nil,                               // 63: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 64: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 65: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 66: provisionr.v1.Caller
+	(*v1.Version)(nil),                // 67: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 68: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 69: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 70: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 71: provisionr.v1.Member
+	(*v1.PinnedImage)(nil),            // 72: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 73: provisionr.v1.Undo
+	(*v1.Notice)(nil),                 // 74: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 75: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 76: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 77: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 78: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 79: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 80: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 81: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 82: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 83: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 84: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 85: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 86: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 87: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 88: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 89: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 90: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),              // 91: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 92: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	63,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	64,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	65,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	66,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -5356,28 +5563,28 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	13,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	14,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	15,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	34,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	35,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	36,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	37,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	38,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	39,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	40,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	42,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	44,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	50,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	51,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	52,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	55,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	56,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	57,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	36,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	37,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	38,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	39,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	40,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	41,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	42,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	44,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	46,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	52,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	53,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	54,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	57,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	58,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	59,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	16,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
 	17,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
 	19,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	47,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	48,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	45,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	46,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	49,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	50,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	47,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	48,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	9,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
 	20,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
 	21,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
@@ -5385,88 +5592,93 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	23,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
 	18,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
 	24,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	25,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	26,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
 	8,   // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	54,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	56,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
 	4,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	29,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	31,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	32,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	33,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	30,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	26,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	27,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	28,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	30,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	33,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	34,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	35,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	32,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	27,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	28,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	29,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
 	10,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
 	11,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	3,   // 54: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	65,  // 55: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	66,  // 56: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	67,  // 57: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	68,  // 58: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	69,  // 59: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	70,  // 60: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	68,  // 61: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	71,  // 62: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	72,  // 63: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	63,  // 64: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	63,  // 65: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	73,  // 66: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	74,  // 67: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	61,  // 68: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	75,  // 69: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	76,  // 70: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	63,  // 71: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	77,  // 72: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	78,  // 73: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	79,  // 74: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	80,  // 75: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	81,  // 76: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	63,  // 77: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	82,  // 78: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	82,  // 79: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	63,  // 80: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	83,  // 81: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	63,  // 82: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	73,  // 83: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	73,  // 84: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	84,  // 85: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	85,  // 86: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	79,  // 87: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	86,  // 88: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	63,  // 89: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	79,  // 90: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	63,  // 91: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	41,  // 92: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	62,  // 93: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	43,  // 94: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	87,  // 95: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	88,  // 96: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	88,  // 97: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	87,  // 98: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	63,  // 99: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	63,  // 100: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	49,  // 101: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	63,  // 102: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	53,  // 103: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	59,  // 104: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	67,  // 105: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	68,  // 106: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	85,  // 107: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	41,  // 108: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	43,  // 109: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	49,  // 110: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	60,  // 111: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	53,  // 112: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	65,  // 113: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	65,  // 114: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	89,  // 115: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	90,  // 116: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	117, // [117:117] is the sub-list for method output_type
-	117, // [117:117] is the sub-list for method input_type
-	117, // [117:117] is the sub-list for extension type_name
-	116, // [116:117] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	25,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	31,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	3,   // 56: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	67,  // 57: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	68,  // 58: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	69,  // 59: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	70,  // 60: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	71,  // 61: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	72,  // 62: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	70,  // 63: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	73,  // 64: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	74,  // 65: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	65,  // 66: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	65,  // 67: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	75,  // 68: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	76,  // 69: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	65,  // 70: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	63,  // 71: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	77,  // 72: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	78,  // 73: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	79,  // 74: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	65,  // 75: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	65,  // 76: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	80,  // 77: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	81,  // 78: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	82,  // 79: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	83,  // 80: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	84,  // 81: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	65,  // 82: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	85,  // 83: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	85,  // 84: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	65,  // 85: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	86,  // 86: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	65,  // 87: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	75,  // 88: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	75,  // 89: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	87,  // 90: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	88,  // 91: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	82,  // 92: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	89,  // 93: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	65,  // 94: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	82,  // 95: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	65,  // 96: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	43,  // 97: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	64,  // 98: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	45,  // 99: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	79,  // 100: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	90,  // 101: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	90,  // 102: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	79,  // 103: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	65,  // 104: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	65,  // 105: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	51,  // 106: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	65,  // 107: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	55,  // 108: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	61,  // 109: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	69,  // 110: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	70,  // 111: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	88,  // 112: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	43,  // 113: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	45,  // 114: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	51,  // 115: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	62,  // 116: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	55,  // 117: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	67,  // 118: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	67,  // 119: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	91,  // 120: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	92,  // 121: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	121, // [121:122] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -5525,10 +5737,12 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_ExpirePool)(nil),
 		(*Command_RecordAccount)(nil),
 		(*Command_PinImage)(nil),
+		(*Command_HoldMachine)(nil),
+		(*Command_SteerWorkflow)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[58].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[60].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -5546,7 +5760,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   65,
 			NumExtensions: 1,
 			NumServices:   0,
 		},
