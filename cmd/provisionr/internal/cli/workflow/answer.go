@@ -1,0 +1,57 @@
+package workflow
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
+	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
+	if !approve {
+		use, done, short = "reject RUN --message WHY", "rejected", "Reject a run that is waiting, which ends it"
+	}
+	var comment string
+	var yes bool
+	cmd := &cobra.Command{
+		Use: use, Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			asked := openGate(r).GetShown()
+			if len(asked) == 0 {
+				return errs.New(errs.Conflict, "run %s is not waiting for approval: its state is %s", args[0], r.GetState()).
+					WithHint("`provisionr workflow show %s` lists who has answered", args[0])
+			}
+			for _, line := range asked {
+				fmt.Fprintln(o.Streams.Out, render.Clean(line))
+			}
+			if approve {
+				if err := session.Confirm(ctx, o.Streams, yes, "approve this?"); err != nil {
+					return err
+				}
+			}
+			r, err = c.Workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: args[0], Approve: approve, Comment: comment, Shown: asked})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(o.Streams.Out, "%s run %s\n", done, r.GetMetadata().GetName())
+			return nil
+		}),
+	}
+	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
+	if approve {
+		cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	}
+	return cmd
+}

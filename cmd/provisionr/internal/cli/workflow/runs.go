@@ -1,0 +1,76 @@
+package workflow
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+)
+
+func newWorkflowRuns(o *session.Options) *cobra.Command {
+	var (
+		f        render.Output
+		workflow string
+		active   bool
+	)
+	cmd := &cobra.Command{
+		Use: "runs", Short: "List runs, newest first", Args: cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			r, err := c.Workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: workflow, Active: active})
+			if err != nil {
+				return err
+			}
+			v := object.RunView()
+			v.Items = render.Messages(r.GetRuns())
+			return v.Print(o.Streams, f)
+		}),
+	}
+	cmd.Flags().StringVar(&workflow, "workflow", "", "only runs of this workflow")
+	cmd.Flags().BoolVar(&active, "active", false, "only runs that have not ended")
+	f.Register(cmd)
+	return cmd
+}
+
+func newWorkflowShow(o *session.Options) *cobra.Command {
+	var f render.Output
+	cmd := &cobra.Command{
+		Use: "show RUN", Short: "Show a run's progress and approvals", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return f.Message(o.Streams.Out, r, func() {
+				io.WriteString(o.Streams.Out, strings.Join(renderRun(r, render.Colours(o.Streams.Out)), "\n")+"\n")
+			})
+		}),
+	}
+	f.Register(cmd, "text", "json", "yaml")
+	return cmd
+}
+
+func newWorkflowSteer(o *session.Options, action, short string) *cobra.Command {
+	var reason string
+	cmd := &cobra.Command{
+		Use: action + " RUN", Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: args[0], Action: action, Reason: reason})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(o.Streams.Out, render.Clean(runstate.Describe(args[0], r.GetState(), r.GetReason())))
+			return nil
+		}),
+	}
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to record with the run")
+	return cmd
+}

@@ -1,0 +1,74 @@
+package workflow
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+func newWorkflowRun(o *session.Options) *cobra.Command {
+	var (
+		parameters []string
+		key        string
+		dry        bool
+		f          followFlags
+	)
+	cmd := &cobra.Command{
+		Use: "run NAME [-p PARAMETER=VALUE]...", Short: "Start a workflow, and follow it",
+		Long: "Start a workflow, and follow it to its end. Ctrl-C only stops following, unless --cancel-on-signal is given.\n\n" + exitCodes,
+		Example: `  provisionr workflow run rolling-restart -p pool=web -p service=nginx --dry-run
+  provisionr workflow run security-updates -p pool=web --detach
+  provisionr workflow run patch --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			// With a key, the client's retry after a lost response cannot start a second run.
+			req := &provisionrv1.RunWorkflowRequest{Name: args[0], Parameters: map[string]string{}, Key: cmp.Or(key, session.RequestID()), DryRun: dry}
+			for _, p := range parameters {
+				name, value, ok := strings.Cut(p, "=")
+				if !ok {
+					return errs.New(errs.Invalid, "parameter %q has no value", p).WithHint("write -p NAME=VALUE")
+				}
+				req.Parameters[name] = value
+			}
+			starting, stop := f.startContext(ctx)
+			defer stop()
+			r, err := c.Workflows.RunWorkflow(starting, req)
+			if err != nil {
+				return err
+			}
+			if dry {
+				for _, line := range r.GetSteps() {
+					fmt.Fprintln(o.Streams.Out, render.Clean(line))
+				}
+				return nil
+			}
+			name := r.GetRun().GetMetadata().GetName()
+			if key != "" && !r.GetStarted() {
+				fmt.Fprintf(o.Streams.Err, "attaching to run %s, which has this key\n", name)
+			}
+			if os.Getenv("RD_JOB_EXECID") != "" {
+				fmt.Fprintf(o.Streams.Out, "RUNDECK:DATA:run=%s\n", name)
+			}
+			return f.followRun(ctx, c, o.Streams, name)
+		}),
+	}
+	flags := cmd.Flags()
+	flags.StringArrayVarP(&parameters, "parameter", "p", nil, "set a parameter, e.g. pool=web (repeatable)")
+	flags.StringVar(&key, "key", "", "idempotency key: if a run with this key exists, follow it instead")
+	flags.BoolVar(&dry, "dry-run", false, "show the steps and the machines of each wave without starting a run")
+	flags.BoolVar(&f.detach, "detach", false, "do not wait for the end")
+	flags.BoolVar(&f.lines, "follow", false, "print whole lines, for logs and scripts, also on a terminal")
+	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run if this command is interrupted")
+	return cmd
+}
