@@ -29,11 +29,14 @@ type flow struct {
 }
 
 func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
-	f := &flow{document: d, data: tmpl.Run{Params: map[string]string{}, Run: "run-1", Workflow: "workflow"}, before: map[string]bool{}}
+	f := &flow{document: d, data: tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}, before: map[string]bool{}}
 	f.leaving = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
 	d.unique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
 	for i, p := range s.GetParameters() {
 		f.data.Params[p.GetName()] = "1"
+		if p.GetType() == "boolean" {
+			f.data.Params[p.GetName()] = true
+		}
 		f.parameter(at("spec.parameters", i), p)
 	}
 	d.unique("spec.steps", len(s.GetSteps()), func(i int) (string, string) { return "name", s.Steps[i].GetName() })

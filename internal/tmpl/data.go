@@ -80,8 +80,8 @@ func Sample(pool, domain string, size int, vars map[string]string) Data {
 
 // Run is the data of a workflow's templates.
 type Run struct {
-	// Params are the values that the run was started with.
-	Params map[string]string
+	// Params are the values that the run was started with: a bool for a boolean parameter, otherwise a string.
+	Params map[string]any
 	// Run and Workflow are names.
 	Run, Workflow string
 	// Machine is empty outside machine steps.

@@ -58,7 +58,8 @@ func (s *Budget) Text(text string, dot Run, output func(step string) (string, er
 	if !strings.Contains(text, "{{") {
 		return text, nil
 	}
-	b := s.start(dot.Params)
+	b := s.start(nil)
+	b.longest = longestIn(dot.Params)
 	out, err := b.render(text, dot, template.FuncMap{"output": func(step string) (string, error) {
 		value, err := output(step)
 		if err != nil {

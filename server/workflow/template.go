@@ -65,9 +65,14 @@ func (r *renderer) values(templates map[string]string) map[string]string {
 }
 
 func (r *renderer) render(template string, escape func(string) string) string {
-	data := tmpl.Run{Params: map[string]string{}, Run: r.run.GetMetadata().GetName(), Workflow: r.run.GetWorkflow(), Machine: r.machine}
+	data := tmpl.Run{Params: map[string]any{}, Run: r.run.GetMetadata().GetName(), Workflow: r.run.GetWorkflow(), Machine: r.machine}
 	for name, value := range r.run.GetParameters() {
 		data.Params[name] = escape(value)
+	}
+	for _, p := range r.run.GetSpec().GetParameters() {
+		if p.GetType() == "boolean" {
+			data.Params[p.GetName()] = r.run.GetParameters()[p.GetName()] == "true"
+		}
 	}
 	out, err := r.budget.Text(template, data, func(reference string) (string, error) {
 		value, err := r.output(reference)
