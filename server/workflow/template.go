@@ -1,10 +1,7 @@
 package workflow
 
 import (
-	"fmt"
 	"net/url"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -20,9 +17,6 @@ const maxOutput = 16 << 10
 const maxOperations = 1_000_000
 
 func clip(s string) string { return text.Clip(s, maxOutput) }
-
-// usesOutput matches templates that call the function output.
-var usesOutput = regexp.MustCompile(`\{\{([^}]*[\s(|])?output\b`)
 
 // renderer renders the templates of a run. A template that fails renders as "", and err keeps the first failure.
 type renderer struct {
@@ -82,23 +76,4 @@ func (r *renderer) render(template string, escape func(string) string) string {
 		r.err = errs.New(errs.Invalid, "cannot render %q: %w", text.Clip(template, 80), err)
 	}
 	return out
-}
-
-// output resolves STEP to the output of a finished step, and STEP.KEY to the value in its last line of the form KEY=VALUE.
-func (r *renderer) output(reference string) (string, error) {
-	name, key, keyed := strings.Cut(reference, ".")
-	i := slices.IndexFunc(r.run.GetSteps(), func(s *provisionrv1.StepRun) bool { return s.GetName() == name && s.GetEnded() != nil })
-	if i < 0 {
-		return "", fmt.Errorf("step %s has not run yet", name)
-	}
-	output := strings.TrimSpace(r.run.GetSteps()[i].GetOutput())
-	if !keyed {
-		return output, nil
-	}
-	for _, line := range slices.Backward(strings.Split(output, "\n")) {
-		if k, value, ok := strings.Cut(strings.TrimPrefix(line, rundeckDataPrefix), "="); ok && strings.TrimSpace(k) == key {
-			return strings.TrimSpace(value), nil
-		}
-	}
-	return "", fmt.Errorf("step %s printed no line %s=VALUE", name, key)
 }
