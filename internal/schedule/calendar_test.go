@@ -3,6 +3,7 @@ package schedule
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 var calendars = map[string]string{
@@ -32,6 +33,24 @@ func TestCalendar(t *testing.T) {
 		events, err := Calendar(text)
 		if got := strings.Join(events, "; "); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: got %q, %v, want %q", text, got, err, want)
+		}
+	}
+}
+
+func TestClockChanges(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	from := time.Date(2026, 1, 1, 0, 0, 0, 0, berlin)
+	for text, want := range map[string]string{
+		"30 2 * * *":   "2026-03-29 01:00:00 UTC",
+		"30 2 * * mon": "",
+		"30 4 * * *":   "",
+		"*/20 * * * *": "2026-10-25 01:00,20,40:00 UTC",
+	} {
+		if events, err := ClockChanges(text, from, from.AddDate(1, 0, 0)); err != nil || strings.Join(events, "; ") != want {
+			t.Errorf("%q: got %q, %v, want %q", text, events, err, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package schedule parses recurring schedules in crontab(5) syntax.
+// Package schedule reads recurring schedules as crontab(5) writes them, and finds their times as cron(8) does.
 package schedule
 
 import (
@@ -10,29 +10,66 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+const (
+	// horizon is how many years ahead a time is looked for. February 29 falls on every day of the week within 40.
+	horizon = 41
+	// maxShift is the largest change of the clock that cron makes up for.
+	maxShift = 3 * time.Hour
+)
+
 // Schedule is a set of times.
 type Schedule struct {
-	times cron.Schedule
+	fields
+	// every, if set, replaces the fields.
+	every cron.Schedule
 	zone  *time.Location
 }
 
-// Parse reads five fields (minute, hour, day of month, month, day of week) in a time zone, by default UTC.
-func Parse(text, timezone string) (Schedule, error) {
-	zone, err := time.LoadLocation(timezone)
-	if err != nil || timezone == "Local" {
+// Parse reads five fields, a name such as @daily, or "@every DURATION", in a time zone, by default UTC.
+func Parse(text, timezone string) (s Schedule, err error) {
+	if s.zone, err = time.LoadLocation(timezone); err != nil || timezone == "Local" {
 		return Schedule{}, errs.New(errs.Invalid, "there is no time zone %q", timezone).WithHint("for example Europe/Berlin")
 	}
-	// The library accepts a TZ= prefix, and panics if no space follows it.
-	if strings.Contains(text, "=") {
-		return Schedule{}, errs.New(errs.Invalid, "%q is not a schedule", text).WithHint("put the time zone in the timezone field")
+	if !strings.HasPrefix(text, "@every ") {
+		s.fields, err = parseFields(text)
+	} else if s.every, err = cron.ParseStandard(text); err != nil {
+		err = invalid(text, err.Error())
 	}
-	times, err := cron.ParseStandard(text)
-	if err != nil {
-		return Schedule{}, errs.New(errs.Invalid, "%q is not a schedule: %w", text, err).
-			WithHint(`for example "0 3 * * sun": minute, hour, day of the month, month, day of the week`)
-	}
-	return Schedule{times, zone}, nil
+	return s, err
 }
 
-// Next returns the first scheduled time after the given one, or the zero time if there is none.
-func (s Schedule) Next(after time.Time) time.Time { return s.times.Next(after.In(s.zone)) }
+// Newer reports whether 0.2.0 refuses a schedule that [Parse] accepts.
+func Newer(text string) bool {
+	if _, err := parseFields(text); err != nil {
+		return false
+	}
+	_, err := cron.ParseStandard(text)
+	return err != nil
+}
+
+// Next returns the first scheduled time after the given one, or the zero time if there is none. A fixed time of day comes once when the
+// clocks go back, and right after the gap when they go forward. A schedule with a star in its minute or hour follows the clock.
+func (s Schedule) Next(after time.Time) time.Time {
+	if s.every != nil {
+		return s.every.Next(after.In(s.zone))
+	}
+	for t := after.Truncate(time.Minute).Add(time.Minute).In(s.zone); t.Year() <= after.Year()+horizon; {
+		began, ends := period(t)
+		from := wallClock(t)
+		if shift := shiftAt(began); s.fixed && shift != 0 && shift.Abs() <= maxShift {
+			// The wall clock had reached this when it was changed.
+			if reached := wallClock(began).Add(-shift); t.Equal(began) || from.Before(reached) {
+				from = reached
+			}
+		}
+		wall := s.first(from)
+		if wall.IsZero() {
+			break
+		}
+		if at := t.Add(max(0, wall.Sub(wallClock(t)))); ends.IsZero() || at.Before(ends) {
+			return at
+		}
+		t = ends
+	}
+	return time.Time{}
+}
