@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -24,6 +23,8 @@ type flow struct {
 	*document
 	data   tmpl.Run
 	before map[string]bool
+	// secrets are the names of the secret parameters.
+	secrets []string
 	// leaving means that the workflow is triggered by machines that are about to be terminated.
 	leaving bool
 }
@@ -33,10 +34,6 @@ func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
 	f.leaving = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
 	d.unique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
 	for i, p := range s.GetParameters() {
-		f.data.Params[p.GetName()] = "1"
-		if p.GetType() == "boolean" {
-			f.data.Params[p.GetName()] = true
-		}
 		f.parameter(at("spec.parameters", i), p)
 	}
 	d.unique("spec.steps", len(s.GetSteps()), func(i int) (string, string) { return "name", s.Steps[i].GetName() })
@@ -46,18 +43,6 @@ func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
 	}
 	for i, t := range s.GetTriggers() {
 		f.trigger(at("spec.triggers", i), t, s.GetParameters())
-	}
-}
-
-func (f *flow) parameter(path string, p *provisionrv1.WorkflowParameter) {
-	if p.Default == nil {
-		return
-	}
-	if len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), p.GetDefault()) {
-		f.complain(join(path, "default"), "one of "+list(p.GetChoices()), "%s is not one of the choices", show(p.GetDefault()))
-	}
-	if _, err := strconv.ParseFloat(p.GetDefault(), 64); p.GetType() == "number" && err != nil {
-		f.complain(join(path, "default"), "", "%s is not a number", show(p.GetDefault()))
 	}
 }
 
@@ -79,6 +64,7 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 }
 
 func (f *flow) text(path, text string) {
+	f.keepSecrets(path, text)
 	err := f.left.templates.CheckText(text, f.data, func(reference string) (string, error) {
 		step, _, _ := strings.Cut(reference, ".")
 		if !f.before[step] {
@@ -227,7 +213,11 @@ func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters 
 		}
 	}
 	for _, p := range parameters {
-		if _, given := t.GetParameters()[p.GetName()]; !given && p.Default == nil {
+		value, given := t.GetParameters()[p.GetName()]
+		if given && (p.GetType() == "boolean" || p.GetType() == "secret") {
+			f.value(under(join(path, "parameters"), p.GetName()), p, value)
+		}
+		if !given && p.Default == nil {
 			f.complain(path, "give it under parameters, or a default", "no value is given for the parameter %s", p.GetName())
 		}
 	}

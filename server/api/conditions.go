@@ -148,6 +148,8 @@ func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Mess
 	switch r := hashed.(type) {
 	case *provisionrv1.PutSecretRequest:
 		r.Value = nil // A hash in the log would let a reader test guesses.
+	case *provisionrv1.RunWorkflowRequest:
+		r.Parameters = nil // Some may be secrets.
 	case *provisionrv1.ApplyRequest:
 		r.Wait = nil // A retry may wait longer.
 	}

@@ -27,6 +27,9 @@ func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListS
 	}
 	resp := &provisionrv1.ListSecretsResponse{Version: snapshot.Version()}
 	for secret := range snapshot.Secrets() {
+		if state.IsRunSecret(secret.GetMetadata().GetName()) {
+			continue
+		}
 		info := &provisionrv1.SecretInfo{Metadata: secret.GetMetadata(), Revision: secret.GetRevision()}
 		for p := range snapshot.PoolsWithSecret(secret.GetMetadata().GetName()) {
 			info.Pools = append(info.Pools, p.GetMetadata().GetName())

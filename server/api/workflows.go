@@ -62,14 +62,18 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 	if run := snapshot.RunWithKey(req.Name, key); run != nil && !req.DryRun {
 		return &provisionrv1.RunWorkflowResponse{Run: runSummary(run)}, nil
 	}
-	start, err := workflow.Prepare(snapshot, req.Name, req.Parameters, auth.CallerOf(ctx))
+	parameters, secrets, err := workflow.SealParameters(snapshot.Workflow(req.Name), req, s.Authority.SealSecret)
+	if err != nil {
+		return nil, err
+	}
+	start, err := workflow.Prepare(snapshot, req.Name, parameters, auth.CallerOf(ctx))
 	if err != nil {
 		return nil, err
 	}
 	if req.DryRun {
 		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run)}, nil
 	}
-	start.Run.Key = key
+	start.Run.Key, start.Secrets = key, secrets
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
 	started := err == nil
 	if !started && !errs.Is(err, errs.Exists) {

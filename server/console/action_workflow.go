@@ -14,19 +14,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// parameterPrefix keeps a workflow's parameters apart from the form's own fields.
-const parameterPrefix = "p."
-
-func (r *request) parameters() map[string]string {
-	values := map[string]string{}
-	for key := range r.Form {
-		if name, ok := strings.CutPrefix(key, parameterPrefix); ok {
-			values[name] = strings.ReplaceAll(r.FormValue(key), "\r\n", "\n") // Browsers send each newline as CRLF.
-		}
-	}
-	return values
-}
-
 // digest identifies the lines that a person saw. The lines themselves would not survive a form unchanged.
 func digest(lines []string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", lines)))
@@ -38,22 +25,6 @@ func (r *request) checkShown(lines []string) error {
 		return errs.New(errs.Conflict, "the steps have changed since you opened this page").WithHint("review them again")
 	}
 	return nil
-}
-
-func parameterField(p *provisionrv1.WorkflowParameter, pools []string) field {
-	f := field{
-		Name: parameterPrefix + p.GetName(), Label: p.GetName(), Help: p.GetDescription(),
-		Value: p.GetDefault(), Choices: p.GetChoices(), Required: p.Default == nil,
-	}
-	switch {
-	case p.GetType() == "pool" && len(f.Choices) == 0:
-		f.Choices = pools
-	case p.GetType() == "number":
-		f.Type = "number"
-	case strings.Contains(f.Value, "\n"):
-		f.Type = "textarea"
-	}
-	return f
 }
 
 func (r *request) plannedSteps(ctx context.Context) ([]string, error) {
@@ -68,9 +39,8 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 		return nil, err
 	}
 	form := &proposal{method: provisionrv1.WorkflowService_RunWorkflow_FullMethodName, title: "Start " + nameOf(w), parents: workflowParents()}
-	for _, p := range w.GetSpec().GetParameters() {
-		form.Fields = append(form.Fields, parameterField(p, namesOf(pools.GetPools())))
-	}
+	var secrets []field
+	form.Fields, secrets = parameterFields(w.GetSpec(), namesOf(pools.GetPools()))
 	if !r.reviewing() && len(form.Fields) > 0 {
 		return form, nil
 	}
@@ -78,7 +48,7 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 	if err != nil {
 		return form, err
 	}
-	form.Fields, form.Steps, form.Pinned, form.Button = nil, steps, map[string]any{"shown": digest(steps)}, "Start"
+	form.Fields, form.Steps, form.Pinned, form.Button = secrets, steps, map[string]any{"shown": digest(steps)}, "Start"
 	args, values := []string{nameOf(w)}, r.parameters()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		form.Pinned[parameterPrefix+name] = values[name]
@@ -94,7 +64,9 @@ func startWorkflow(ctx context.Context, r *request) (*page, error) {
 	if err := cmp.Or(err, r.checkShown(steps)); err != nil {
 		return nil, err
 	}
-	result, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: r.parameters(), Key: r.requestID()})
+	parameters := r.parameters()
+	maps.Copy(parameters, r.fieldsWith(secretPrefix))
+	result, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: parameters, Key: r.requestID()})
 	return done("/runs/"+nameOf(result.GetRun()), "The run has started."), err
 }
 

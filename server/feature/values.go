@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/schedule"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	"github.com/provisionr/provisionr/internal/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -45,8 +46,13 @@ func endsAtMidnight(spec *provisionrv1.PoolSpec) bool {
 	return slices.ContainsFunc(windows, func(w *provisionrv1.Window) bool { return w.GetTo() == "24:00" })
 }
 
-// newInWorkflow reports whether a template of a workflow uses something new.
+// newInWorkflow reports whether a parameter, a schedule or a template of a workflow uses something new.
 func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
+	newType := func(p *provisionrv1.WorkflowParameter) bool { return p.GetType() == "boolean" || p.GetType() == "secret" }
+	newSchedule := func(t *provisionrv1.WorkflowTrigger) bool { return schedule.Newer(t.GetSchedule()) }
+	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
+		return true
+	}
 	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
 		return slices.ContainsFunc(templatesOf(s), tmpl.Newer)
 	})

@@ -103,7 +103,8 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secret) *errs.Error {
 	for _, wanted := range secrets {
 		name := clip(wanted.GetMetadata().GetName(), maxName)
-		secret := proto.CloneOf(a.Secret(name))
+		ofRun, _ := a.RunSecret(name)
+		secret := proto.CloneOf(cmp.Or(ofRun, a.Secret(name)))
 		values := append([]*provisionrv1.Secret{secret}, secret.GetEarlier()...)
 		i := slices.IndexFunc(values, func(v *provisionrv1.Secret) bool { return v.GetRevision() == wanted.GetRevision() })
 		switch {

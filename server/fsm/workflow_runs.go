@@ -37,6 +37,9 @@ func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
 		number++
 		name = fmt.Sprintf("%s-%d", clip(r.GetWorkflow(), maxName-8), number)
 	}
+	if err := a.putRunSecrets(name, c.GetSecrets()); err != nil {
+		return err
+	}
 	a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) {
 		s.Runs = number
 		if c.Trigger != nil {
@@ -128,6 +131,7 @@ func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	if r.GetEnded() != nil {
 		r.Kept = uint64(proto.Size(r))
 		a.pruneRuns(r.Kept)
+		a.deleteRunSecrets(r)
 	}
 	a.Put(r)
 	return nil

@@ -42,6 +42,8 @@ const (
 	LevelBrakes = 6
 	// LevelAgents stores the level of each agent, and ends a reboot only after the first proofs of the new boot.
 	LevelAgents = 6
+	// LevelRunDetails stores the warnings of a run's steps.
+	LevelRunDetails = 6
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

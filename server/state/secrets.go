@@ -11,9 +11,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Secret returns the secret, whose value is encrypted, or nil.
+// Secret returns the secret, whose value is encrypted, or nil. It does not find those of runs.
 func (s *Snapshot) Secret(name string) *provisionrv1.Secret {
-	if secret := s.LastSecret(name); secret.GetMetadata().GetDeleted() == nil {
+	if secret := s.LastSecret(name); secret.GetMetadata().GetDeleted() == nil && !IsRunSecret(name) {
 		return secret
 	}
 	return nil
@@ -62,7 +62,7 @@ func ChangedSecrets(a, b *provisionrv1.Revision) []string {
 	})
 }
 
-// Secrets yields all secrets by name.
+// Secrets yields all secrets by name, including those of runs.
 func (s *Snapshot) Secrets() iter.Seq[*provisionrv1.Secret] {
 	return s.secrets(false)
 }
@@ -130,6 +130,12 @@ func (s *Snapshot) earlierGenerationUses(p *provisionrv1.Pool, secret string) bo
 
 // WorkflowUses reports whether a workflow names a secret literally.
 func WorkflowUses(w *provisionrv1.Workflow, secret string) bool {
+	for _, p := range w.GetSpec().GetParameters() {
+		given := func(t *provisionrv1.WorkflowTrigger) bool { return t.GetParameters()[p.GetName()] == secret }
+		if p.GetType() == "secret" && (p.GetDefault() == secret || slices.ContainsFunc(w.GetSpec().GetTriggers(), given)) {
+			return true
+		}
+	}
 	return slices.ContainsFunc(w.GetSpec().GetSteps(), func(step *provisionrv1.WorkflowStep) bool {
 		names := []string{step.GetCall().GetSecret(), step.GetRundeck().GetToken()}
 		for _, command := range slices.Concat(step.GetMachines().GetSteps(), step.GetMachines().GetUndo()) {

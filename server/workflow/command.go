@@ -106,9 +106,9 @@ type secrets map[string]string
 
 // open returns the value of a secret and remembers it for redact.
 func (s secrets) open(x *executor, name string) (string, error) {
-	record := x.Store.Read().Secret(name)
-	if record == nil {
-		return "", errs.New(errs.NotFound, "cannot find secret %q: set it with `provisionr secret set %s`", name, name)
+	record, err := findSecret(x.Store.Read(), x.run.GetMetadata().GetName(), name)
+	if err != nil {
+		return "", err
 	}
 	value, err := x.Secret(record)
 	for line := range strings.Lines(string(value)) {

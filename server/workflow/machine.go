@@ -343,9 +343,6 @@ func (p *machinePlanner) keepResult(out outcome) {
 func (p *machinePlanner) command() (command, error) {
 	s, r := p.current(), p.renderer(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
-	for name, value := range p.run.GetParameters() {
-		env["PARAM_"+name] = value
-	}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
 		// The script is an argument: on standard input, the first program that reads would consume the rest of it.
@@ -357,6 +354,7 @@ func (p *machinePlanner) command() (command, error) {
 		}
 	}
 	c := command{machine: p.m.GetId(), task: task, secrets: r.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
+	c.addParameters(p.run)
 	return c, r.err
 }
 

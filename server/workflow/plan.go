@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -168,8 +169,20 @@ func (p *planner) beginStep() {
 // condition evaluates the field "if" of the current step.
 func (p *planner) condition() (bool, error) {
 	r := p.renderer(nil)
-	value := strings.TrimSpace(r.text(cmp.Or(p.spec().GetIf(), "true")))
-	return value != "" && value != "false" && value != "0", r.err
+	value, known := text.Truth(r.text(cmp.Or(p.spec().GetIf(), "true")))
+	if !known {
+		// The value may be an output, which not everybody who sees the warning may read.
+		p.warn(fmt.Sprintf("its condition %s is neither true nor false, so the step runs; compare the value with eq", p.spec().GetIf()))
+	}
+	return value, r.err
+}
+
+// warn adds a warning to the current step, once.
+func (p *planner) warn(warning string) {
+	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(p.step.GetWarnings(), warning) {
+		s := p.editStep()
+		s.Warnings = append(slices.Clip(s.Warnings), warning)
+	}
 }
 
 // beginUndo begins undoing the newest step that still needs it, or ends the run if there is none.

@@ -9,7 +9,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -114,33 +113,7 @@ func secretValue(ctx context.Context, s render.Streams, args []string, file stri
 	case len(args) > 1:
 		return session.Interruptible(ctx, func() ([]byte, error) { return readSecretValue(s.In) })
 	}
-	fd, ok := render.TerminalFD(s.In)
-	if !ok {
-		return nil, errs.New(errs.Invalid, "cannot ask for the value: the input is not a terminal").WithHint("use --from-file FILE, or - to read standard input")
-	}
-	var typed [2][]byte
-	for i, prompt := range []string{"value of " + args[0] + ": ", "repeat the value: "} {
-		fmt.Fprint(s.Err, prompt)
-		typed[i], err = readPassword(ctx, fd)
-		fmt.Fprintln(s.Err)
-		if err != nil {
-			return nil, errs.New(errs.Invalid, "cannot read the value: %w", err)
-		}
-	}
-	if !bytes.Equal(typed[0], typed[1]) {
-		return nil, errs.New(errs.Invalid, "the two values differ: nothing was changed")
-	}
-	return typed[0], nil
-}
-
-// readPassword reads a line without echo, and turns the echo back on if it is interrupted.
-func readPassword(ctx context.Context, fd int) ([]byte, error) {
-	before, err := term.GetState(fd)
-	if err != nil {
-		return nil, err
-	}
-	defer term.Restore(fd, before)
-	return session.Interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(fd) })
+	return session.AskSecret(ctx, s, args[0])
 }
 
 func readSecretFile(file string) ([]byte, error) {

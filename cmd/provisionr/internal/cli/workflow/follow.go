@@ -134,6 +134,9 @@ func renderRun(r *provisionrv1.WorkflowRun, colour bool) []string {
 			begun = int(s.GetStep()) + 1
 		}
 		t.Add("  "+what, render.StateCell(s.GetState()), elapsed(s.GetStarted().AsTime(), s.GetEnded().AsTime(), s.GetEnded() != nil), render.Clean(s.GetReason()))
+		for _, warning := range s.GetWarnings() {
+			t.Add("", "", "", render.Clean("warning: "+warning))
+		}
 		for _, a := range s.GetGate().GetAnswers() {
 			t.Add("", "", "", render.Clean(answerLine(a)))
 		}
@@ -229,6 +232,9 @@ func (l *runLog) step(index int, s *provisionrv1.StepRun) {
 		name = "undo of " + name
 	}
 	l.once(attempt, name+" begins")
+	for _, warning := range s.GetWarnings() {
+		l.once(name+warning, "warning: "+name+": "+warning)
+	}
 	for _, m := range s.GetMachines() {
 		l.machine(fmt.Sprint(index, " ", m.GetName()), m)
 	}

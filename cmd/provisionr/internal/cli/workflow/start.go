@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,12 +13,11 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/internal/errs"
 )
 
 func newWorkflowRun(o *session.Options) *cobra.Command {
 	var (
-		parameters []string
+		parameters parameterFlags
 		key        string
 		dry        bool
 		f          followFlags
@@ -33,13 +31,9 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 		Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			// With a key, the client's retry after a lost response cannot start a second run.
-			req := &provisionrv1.RunWorkflowRequest{Name: args[0], Parameters: map[string]string{}, Key: cmp.Or(key, session.RequestID()), DryRun: dry}
-			for _, p := range parameters {
-				name, value, ok := strings.Cut(p, "=")
-				if !ok {
-					return errs.New(errs.Invalid, "parameter %q has no value", p).WithHint("write -p NAME=VALUE")
-				}
-				req.Parameters[name] = value
+			req := &provisionrv1.RunWorkflowRequest{Name: args[0], Key: cmp.Or(key, session.RequestID()), DryRun: dry}
+			if err := parameters.fill(ctx, c, o.Streams, req); err != nil {
+				return err
 			}
 			starting, stop := f.startContext(ctx)
 			defer stop()
@@ -64,7 +58,7 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVarP(&parameters, "parameter", "p", nil, "set a parameter, e.g. pool=web (repeatable)")
+	parameters.register(cmd)
 	flags.StringVar(&key, "key", "", "idempotency key: if a run with this key exists, follow it instead")
 	flags.BoolVar(&dry, "dry-run", false, "show the steps and the machines of each wave without starting a run")
 	flags.BoolVar(&f.detach, "detach", false, "do not wait for the end")

@@ -1,0 +1,57 @@
+package spec
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+var (
+	parameterUse = regexp.MustCompile(`\.Params\.(\w+)`)
+	secretName   = regexp.MustCompile(labelPattern)
+	// takesSecret matches the paths of the fields in which a secret parameter may stand for its secret.
+	takesSecret = regexp.MustCompile(`\.(secrets|workflow\.parameters)\W`)
+)
+
+func (f *flow) parameter(path string, p *provisionrv1.WorkflowParameter) {
+	f.data.Params[p.GetName()] = "1"
+	switch p.GetType() {
+	case "boolean":
+		f.data.Params[p.GetName()] = true
+	case "secret":
+		f.secrets = append(f.secrets, p.GetName())
+	}
+	if len(p.GetChoices()) > 0 && (p.GetType() == "boolean" || p.GetType() == "secret") {
+		f.complain(join(path, "choices"), "remove it", "a %s has no choices", p.GetType())
+	}
+	if p.Default != nil {
+		f.value(join(path, "default"), p, p.GetDefault())
+	}
+}
+
+// value checks a value that the manifest gives a parameter.
+func (f *flow) value(path string, p *provisionrv1.WorkflowParameter, value string) {
+	_, notNumber := strconv.ParseFloat(value, 64)
+	switch _, boolean := text.Truth(value); {
+	case len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), value):
+		f.complain(path, "one of "+list(p.GetChoices()), "%s is not one of the choices", show(value))
+	case p.GetType() == "number" && notNumber != nil:
+		f.complain(path, "", "%s is not a number", show(value))
+	case p.GetType() == "boolean" && (!boolean || value == ""):
+		f.complain(path, "", "%s is neither true nor false", show(value))
+	case p.GetType() == "secret" && value != "" && !secretName.MatchString(value):
+		f.complain(path, "store the value with `provisionr secret set NAME`, and give that name", "is not the name of a secret")
+	}
+}
+
+// keepSecrets refuses a template that would show a secret parameter's name where its value is expected.
+func (f *flow) keepSecrets(path, template string) {
+	for _, use := range parameterUse.FindAllStringSubmatch(template, -1) {
+		if name := use[1]; slices.Contains(f.secrets, name) && !takesSecret.MatchString(path) {
+			f.complain(path, "commands read it as $PARAM_"+name, "cannot contain the secret parameter %s", name)
+		}
+	}
+}

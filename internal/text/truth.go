@@ -1,0 +1,35 @@
+package text
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The spellings of YAML, JSON, Go's templates, shells, PostgreSQL, Python, PowerShell and systemd.
+var (
+	falseWords = []string{
+		"", "false", "f", "no", "n", "off", "disabled", "$false", "null", "nil", "none", "~", "undefined", "<nil>", "<no value>", "[]", "{}", "map[]",
+	}
+	trueWords = []string{"true", "t", "yes", "y", "on", "enabled", "$true"}
+)
+
+// Truth reads a spelling of true or false, in any case and perhaps in quotes. A number is true unless it is zero. Several lines must
+// agree. Other text is true, but not known.
+func Truth(s string) (value, known bool) {
+	var values []bool
+	for line := range strings.SplitSeq(strings.TrimSpace(s), "\n") {
+		word := strings.ToLower(strings.Trim(line, " \t\r\"'"))
+		n, err := strconv.ParseFloat(word, 64)
+		switch {
+		case err == nil && !math.IsNaN(n):
+			values = append(values, n != 0)
+		case slices.Contains(trueWords, word), slices.Contains(falseWords, word):
+			values = append(values, slices.Contains(trueWords, word))
+		default:
+			return true, false
+		}
+	}
+	return slices.Contains(values, true), len(slices.Compact(values)) == 1
+}

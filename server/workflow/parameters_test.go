@@ -1,0 +1,71 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+// startWithPassword starts flow as the API does, and returns the name of the secret that holds its parameter password.
+func (w *world) startWithPassword() string {
+	seal := func(string, uint64, []byte) ([]byte, uint64, error) { return []byte("sealed"), 1, nil }
+	given, secrets, err := SealParameters(w.Read().Workflow("flow"), &provisionrv1.RunWorkflowRequest{Parameters: map[string]string{"password": "hunter2"}}, seal)
+	w.must(err)
+	start, err := Prepare(w.Read(), "flow", given, admin("ann"))
+	w.must(err)
+	start.Secrets = secrets
+	w.must(w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}}))
+	return given["password"]
+}
+
+const takesPassword = "parameters: [{name: password, type: secret}], "
+
+func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.install("child", takesPassword+"steps: ["+onWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
+		w.install("flow", takesPassword+`steps: [{name: call, workflow: {name: child, parameters: {password: "{{ .Params.password }}"}}}]`)
+		name := w.startWithPassword()
+		run := w.reaches(runstate.Succeeded, "")
+		w.contains(run.GetSteps()[0].GetOutput(), "[secret "+name+"]")
+		if secret, _ := w.Read().RunSecret(name); secret != nil || strings.Contains(run.String(), "hunter2") {
+			t.Errorf("the value is kept: %v in %v", secret, run)
+		}
+	})
+}
+
+func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.install("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")
+		name := w.startWithPassword()
+		if _, err := findSecret(w.Read(), "flow-1", name); err != nil || w.Read().Secret(name) != nil {
+			t.Errorf("its own run gets %v, and pools get %v", err, w.Read().Secret(name))
+		}
+		_, err := findSecret(w.Read(), "other-1", name)
+		w.refused(err, "cannot find secret")
+	})
+}
+
+func TestABooleanParameterIsFalseInTemplates(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.install("flow", "parameters: [{name: force, type: boolean}], steps: ["+
+			onWeb(`steps: [{run: [drop, "{{ if .Params.force }}--force{{ else }}--ask{{ end }}", "{{ .Params.force }}"]}]`)+"]")
+		w.refused(w.start("flow", map[string]string{"force": "maybe"}), "neither true nor false")
+		w.must(w.start("flow", map[string]string{"force": "No"}))
+		w.reaches(runstate.Succeeded, "")
+		w.ran("web-1 drop --ask false")
+	})
+}
+
+func TestConditions(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(`{name: a, if: "False", tell: a}`, `{name: b, if: "yes", tell: b}`, `{name: c, if: flase, tell: c}`)
+		for i, s := range w.reaches(runstate.Succeeded, "").GetSteps() {
+			if skipped, warned := s.GetState() == runstate.Skipped, len(s.GetWarnings()) > 0; skipped != (i == 0) || warned != (i == 2) {
+				t.Errorf("step %s is %s with the warnings %q", s.GetName(), s.GetState(), s.GetWarnings())
+			}
+		}
+	})
+}
