@@ -1,0 +1,127 @@
+// Package mask replaces secrets by their names in what programs print. It guards against accidents: a program that is given a secret
+// can always encode it in a way that is not recognised.
+package mask
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+const (
+	// minLength is that of the shortest text that is masked. Shorter ones, like "}", match everywhere.
+	minLength = 4
+	// minEncoded and maxEncoded bound the secrets whose encodings are masked too, in bytes.
+	minEncoded = 6
+	maxEncoded = 4096
+)
+
+// Set maps texts to their replacements.
+type Set map[string]string
+
+// Add masks each line of a secret, and the whole of it in base64 and as URLs, JSON and shells escape it.
+func (s Set) Add(name, value string) {
+	label := "[secret " + name + "]"
+	texts := strings.Split(value, "\n")
+	if whole := strings.TrimSpace(value); len(whole) >= minEncoded && len(whole) <= maxEncoded {
+		texts = append(texts, encodings(whole)...)
+	}
+	// With its label in the set, masking twice does no harm even if a secret occurs in its own name.
+	for _, text := range append(texts, label) {
+		if text = strings.TrimSpace(text); len(text) >= minLength {
+			s[text] = label
+		}
+	}
+}
+
+func encodings(value string) []string {
+	var quoted strings.Builder
+	encoder := json.NewEncoder(&quoted)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value) // Any string can be encoded.
+	all := []string{
+		strings.TrimSuffix(quoted.String()[1:], "\"\n"), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
+		base64.StdEncoding.EncodeToString([]byte(value)), base64.StdEncoding.EncodeToString([]byte(value + "\n")),
+	}
+	// Within a longer text, such as USER:PASSWORD, it has one of three alignments, and shares its outer digits with its neighbours.
+	for shift := range 3 {
+		digits := base64.StdEncoding.EncodeToString(append(make([]byte, shift), value...))
+		all = append(all, digits[(8*shift+5)/6:8*(shift+len(value))/6])
+	}
+	return all
+}
+
+// Replace masks a whole text.
+func (s Set) Replace(text string) string {
+	var masked strings.Builder
+	w := s.Writer(&masked)
+	_, _ = io.WriteString(w, text) // A Builder does not fail.
+	_ = w.Close()
+	return masked.String()
+}
+
+// Writer masks a stream, however it is split into writes. It holds back only an end that may be the beginning of a secret.
+type Writer struct {
+	to  io.Writer
+	set Set
+	// byFirst lists the texts by their first byte, longest first, because one may begin with another.
+	byFirst [256][][]byte
+	held    []byte
+}
+
+// Writer returns a writer that masks what the set has now. The caller closes it.
+func (s Set) Writer(to io.Writer) *Writer {
+	w := &Writer{to: to, set: maps.Clone(s)}
+	for _, text := range slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
+		if text != "" {
+			w.byFirst[text[0]] = append(w.byFirst[text[0]], []byte(text))
+		}
+	}
+	return w
+}
+
+// Write implements io.Writer.
+func (w *Writer) Write(p []byte) (int, error) {
+	w.held = append(w.held, p...)
+	return len(p), w.pass(false)
+}
+
+// Close passes on what was held back.
+func (w *Writer) Close() error { return w.pass(true) }
+
+func (w *Writer) pass(last bool) error {
+	rest, out := w.held, make([]byte, 0, len(w.held))
+	for len(rest) > 0 {
+		text, undecided := w.match(rest, last)
+		if undecided {
+			break
+		}
+		if text == nil {
+			out, rest = append(out, rest[0]), rest[1:]
+		} else {
+			out, rest = append(out, w.set[string(text)]...), rest[len(text):]
+		}
+	}
+	w.held = append(w.held[:0], rest...)
+	_, err := w.to.Write(out)
+	return err
+}
+
+// match returns the longest text with which data begins, or reports that this depends on what follows.
+func (w *Writer) match(data []byte, last bool) (text []byte, undecided bool) {
+	for _, text := range w.byFirst[data[0]] {
+		switch {
+		case bytes.HasPrefix(data, text):
+			return text, false
+		case !last && bytes.HasPrefix(text, data):
+			return nil, true
+		}
+	}
+	return nil, false
+}
