@@ -1,0 +1,89 @@
+// Package shebang decides which program runs a script, for workflows, commands and timers alike.
+package shebang
+
+import (
+	"errors"
+	"path"
+	"slices"
+	"strings"
+)
+
+// Has reports whether a script names its interpreter. Unlike execve(2) it overlooks leading white space, which YAML makes easy to add.
+func Has(script string) bool { return strings.HasPrefix(strings.TrimSpace(script), "#!") }
+
+func line(script string) string {
+	first, _, _ := strings.Cut(strings.TrimSpace(script), "\n")
+	return strings.TrimPrefix(first, "#!")
+}
+
+// Check returns an error if a script's #! line cannot work on any machine.
+func Check(script string) error {
+	switch {
+	case !Has(script):
+	case strings.HasSuffix(line(script), "\r"):
+		return errors.New("its #! line ends in a carriage return: save the script with Unix line endings")
+	case strings.TrimSpace(line(script)) == "":
+		return errors.New("its #! line names no program")
+	}
+	return nil
+}
+
+// Interpreter returns the words that precede a script's path: the program and the one argument of its #! line, as in execve(2), or else
+// /bin/sh. A shell also gets -e.
+func Interpreter(script string) []string {
+	if !Has(script) {
+		return []string{"/bin/sh", "-e"}
+	}
+	words := []string{strings.TrimSpace(line(script))}
+	if i := strings.IndexAny(words[0], " \t"); i >= 0 {
+		words = []string{words[0][:i], strings.TrimSpace(words[0][i:])}
+	}
+	if path.Base(words[0]) != "env" || len(words) == 1 {
+		return strict(words)
+	}
+	split, ok := strings.CutPrefix(words[1], "-S")
+	if !ok {
+		return append(words[:1:1], strict(words[1:])...)
+	}
+	// env splits this argument itself. Its options and variables come before the program.
+	fields := strings.Split(split, " ")
+	if i := slices.IndexFunc(fields, isShell); i >= 0 {
+		words[1] = "-S" + strings.Join(slices.Concat(fields[:i], strict(fields[i:])), " ")
+	}
+	return words
+}
+
+func isShell(program string) bool {
+	return slices.Contains([]string{"sh", "dash", "bash"}, path.Base(program)) && !strings.ContainsAny(program, "= \t")
+}
+
+// strict adds -e to a shell's arguments: after long options, as bash demands, and before the others, so that +e wins.
+func strict(words []string) []string {
+	if !isShell(words[0]) {
+		return words
+	}
+	i := 1
+	for i < len(words) && strings.HasPrefix(words[i], "--") && words[i] != "--" {
+		i++
+	}
+	return slices.Insert(slices.Clone(words), i, "-e")
+}
+
+// launcher runs the script in $1 with the interpreter in the remaining arguments. Interpreters expect a real file. It is not executed,
+// so noexec does not matter, and /run has room when the disk is full. The trap of TERM runs only after the interpreter has ended.
+const launcher = `command -v "$2" >/dev/null || { echo "cannot run the script: this machine has no $2, which its #! line names" >&2; exit 127; }
+provisionr_dir=$(mktemp -d /run/provisionr-script.XXXXXX 2>/dev/null || mktemp -d)
+trap 'rm -rf "$provisionr_dir"' EXIT
+trap 'exit 143' TERM
+printf %s "$1" >"$provisionr_dir/script"
+shift
+"$@" "$provisionr_dir/script"`
+
+// Command returns a command that runs a script and needs nothing but a shell on the machine. The script is an argument: on standard
+// input, the first program that reads would consume the rest of it.
+func Command(script string) []string {
+	if !Has(script) {
+		return []string{"/bin/sh", "-ec", script}
+	}
+	return append([]string{"/bin/sh", "-ec", launcher, "sh", script}, Interpreter(script)...)
+}
