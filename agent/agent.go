@@ -268,7 +268,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer cancel(nil)
 	context.AfterFunc(loop, func() { close(a.ending) })
 	var loops sync.WaitGroup
-	for _, run := range []func(context.Context) error{a.link.Run, a.runner.Run, a.proofs.run, a.watch, a.watchDisks, a.handleSessions, a.serveNames, a.listen(a.canary), a.listen(a.confirming)} {
+	for _, run := range []func(context.Context) error{
+		a.link.Run, a.runner.Run, a.proofs.run, a.tasks.Run, a.watch, a.watchDisks, a.handleSessions, a.serveNames,
+		a.listen(a.canary), a.listen(a.confirming),
+	} {
 		loops.Go(func() {
 			if err := run(loop); err != nil {
 				cancel(err)

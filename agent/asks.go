@@ -62,6 +62,11 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	case *agentv1.Ask_Reboot:
 		a.config.Logger.Info("rebooting for an operator", "reason", kind.Reboot.Reason)
 		next = func(ctx context.Context) error { return a.config.Host.Units.Start(ctx, rebootTarget) }
+	case *agentv1.Ask_ReadOutput:
+		var part *agentv1.OutputPart
+		if part, err = a.tasks.ReadOutput(ctx, kind.ReadOutput); err == nil {
+			answer.Kind = &agentv1.Answer_Output{Output: part}
+		}
 	case *agentv1.Ask_Examine:
 		var examined *agentv1.Examination
 		if examined, err = a.examine(ctx, kind.Examine); err == nil {

@@ -35,24 +35,15 @@ func (p Processes) Run(ctx context.Context, c Command) (Result, error) {
 }
 
 // Stream is like Run, but sends output to the writers as it arrives. A blocked writer stalls the command, and a failed one ends it.
-// The exit code after a signal is 128 plus its number, as in a shell.
 func (Processes) Stream(ctx context.Context, c Command, stdout, stderr io.Writer) (int, error) {
-	timeout := c.Timeout
-	if timeout <= 0 {
-		timeout = defaultTimeout
-	}
+	timeout := c.Limit()
 	timed, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	path, err := lookPath(c.Path)
+	cmd, err := c.Prepare(timed)
 	if err != nil {
-		return 0, fmt.Errorf("cannot run %s: %w", c.Path, err)
+		return 0, err
 	}
-	cmd := exec.CommandContext(timed, path, c.Args...)
-	cmd.Args[0] = c.Path
-	cmd.Env = append([]string{"PATH=" + searchPath, "LANG=C.UTF-8", "HOME=/root"}, c.Env...)
-	cmd.Dir = "/"
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, stdout, stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Stdout, cmd.Stderr = stdout, stderr
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = waitDelay
 	err = cmd.Run()
@@ -65,12 +56,39 @@ func (Processes) Stream(ctx context.Context, c Command, stdout, stderr io.Writer
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		return 0, nil
 	case errors.As(err, &exited):
-		if ws, ok := exited.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
-			return 128 + int(ws.Signal()), nil
-		}
-		return exited.ExitCode(), nil
+		return ExitCode(exited.Sys().(syscall.WaitStatus)), nil
 	}
 	return 0, fmt.Errorf("cannot run %s: %w", c.Path, err)
+}
+
+// Limit returns the command's timeout or its default.
+func (c Command) Limit() time.Duration {
+	if c.Timeout <= 0 {
+		return defaultTimeout
+	}
+	return c.Timeout
+}
+
+// Prepare returns the command with its environment and input, ready to start in a process group of its own.
+func (c Command) Prepare(ctx context.Context) (*exec.Cmd, error) {
+	path, err := lookPath(c.Path)
+	if err != nil {
+		return nil, fmt.Errorf("cannot run %s: %w", c.Path, err)
+	}
+	cmd := exec.CommandContext(ctx, path, c.Args...)
+	cmd.Args[0] = c.Path
+	cmd.Env = append([]string{"PATH=" + searchPath, "LANG=C.UTF-8", "HOME=/root"}, c.Env...)
+	cmd.Dir, cmd.Stdin = "/", c.Stdin
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return cmd, nil
+}
+
+// ExitCode returns a process's exit code. After a signal that is 128 plus its number, as in a shell.
+func ExitCode(status syscall.WaitStatus) int {
+	if status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return status.ExitStatus()
 }
 
 // run runs a command and turns a non-zero exit code into an error.

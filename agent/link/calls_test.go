@@ -110,14 +110,14 @@ func TestAsks(t *testing.T) {
 	}
 	receive(t, r.answered)
 	// Those that hang leave room for no more than the bound.
-	for n := range 17 {
+	for n := range 65 {
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Ask{Ask: &agentv1.Ask{Id: fmt.Sprint("hang", n)}}})
 	}
-	if a := in.Next(t).GetAnswer(); !strings.Contains(a.GetError(), "more than 16") {
+	if a := in.Next(t).GetAnswer(); !strings.Contains(a.GetError(), "more than 64") {
 		t.Errorf("answer %v", a)
 	}
 	close(r.hang)
-	for range 16 {
+	for range 64 {
 		if a := in.Next(t).GetAnswer(); a.GetError() != "hung" {
 			t.Errorf("answer %v", a)
 		}

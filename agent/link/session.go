@@ -18,7 +18,7 @@ const (
 	queueSize   = 64
 	maxVerifies = 4
 	maxExecs    = 8
-	maxAsks     = 16
+	maxAsks     = 64
 )
 
 // session is one stream. The fields without a comment belong to its receiving goroutine.

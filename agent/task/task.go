@@ -1,30 +1,20 @@
 package task
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"sync"
-	"syscall"
 	"time"
-
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
-
-// Dir holds a file for each task.
-const Dir = "/var/lib/provisionr-agent/tasks"
 
 // The states of a task.
 const (
@@ -36,14 +26,8 @@ const (
 const (
 	// maxRunning bounds concurrent commands.
 	maxRunning = 16
-	// maxKept and maxKeptBytes bound the stored results. The oldest are deleted first.
-	maxKept      = 1000
-	maxKeptBytes = 64 << 20
-	// maxOutput bounds the tail of a command's output that is kept, maxCollected all files of one task, in bytes.
-	maxOutput    = 16 << 10
-	maxCollected = 1 << 20
-	// defaultTimeout applies to tasks without a timeout.
-	defaultTimeout = 5 * time.Minute
+	// pruneInterval is how often logs are checked for their age.
+	pruneInterval = time.Hour
 )
 
 // Runner runs commands.
@@ -53,7 +37,7 @@ type Runner interface {
 
 // Tasks runs the tasks of one machine. It is safe for concurrent use.
 type Tasks struct {
-	host   *host.Host
+	store
 	runner Runner
 	logger *slog.Logger
 
@@ -73,13 +57,39 @@ type running struct {
 // New returns the tasks of a machine. Close ends them.
 func New(h *host.Host, r Runner, logger *slog.Logger) *Tasks {
 	life, end := context.WithCancel(context.Background())
-	return &Tasks{host: h, runner: r, logger: logger, running: map[string]*running{}, life: life, end: end}
+	return &Tasks{store: store{h}, runner: r, logger: logger, running: map[string]*running{}, life: life, end: end}
 }
 
-// Close kills running commands and waits for them.
+// Close kills the commands that have no supervisor, and waits for them.
 func (t *Tasks) Close() {
 	t.end()
 	t.work.Wait()
+}
+
+// Run looks after the supervisors of an earlier agent, and deletes old logs until ctx ends.
+func (t *Tasks) Run(ctx context.Context) error {
+	if _, ok := t.runner.(detacher); ok {
+		// Once the disk is full, it is too late for this.
+		_, _ = t.host.MkdirAll(Dir, 0o700), t.host.MkdirAll(logDir, 0o700)
+		channels, _ := os.ReadDir(t.path(channelDir, ""))
+		t.mu.Lock()
+		for _, c := range channels {
+			if t.running[c.Name()] == nil {
+				t.track(c.Name(), t.watch)
+			}
+		}
+		t.mu.Unlock()
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pruneInterval):
+		}
+		t.mu.Lock()
+		t.prune(t.running)
+		t.mu.Unlock()
+	}
 }
 
 var validID = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,200}$`) })
@@ -117,172 +127,63 @@ func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error)
 		return one, nil, nil
 	}
 	known, err := t.read(id)
+	d, supervised := t.runner.(detacher)
 	switch {
+	case t.life.Err() != nil:
+		return nil, nil, errs.New(errs.Unavailable, "the agent is shutting down")
+	case err == nil && known.GetState() == Running && supervised:
+		return t.track(id, t.watch), nil, nil
 	case err == nil && known.GetState() == Running:
 		// An earlier agent process started it.
 		known.State, known.Error = Unknown, "the agent or the machine restarted while the command was running"
-		return nil, known, nil
+		return nil, known, t.finish(id, known)
 	case err == nil:
 		return nil, known, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, nil, errs.New(errs.Internal, "cannot read the result of a task: %w", err)
 	case task.GetCancel():
 		// The result is stored because the request that starts the task may still arrive.
-		known = &agentv1.TaskResult{State: Ended, Error: "cancelled or timed out before it started"}
-		return nil, known, t.write(id, known)
+		known = &agentv1.TaskResult{State: Ended, Error: "cancelled or timed out before it started", Logged: true}
+		return nil, known, t.finish(id, known)
 	case len(task.GetCommand()) == 0:
 		return nil, nil, errs.New(errs.Invalid, "a task needs a command")
 	case len(t.running) >= maxRunning:
 		return nil, nil, errs.New(errs.Exhausted, "cannot start another command: %d are running", maxRunning)
-	case t.life.Err() != nil:
-		return nil, nil, errs.New(errs.Unavailable, "the agent is shutting down")
 	}
-	begun := &agentv1.TaskResult{State: Running, Started: timestamppb.Now()}
-	if err := t.write(id, begun); err != nil {
+	t.prune(t.running)
+	if err := t.start(id); err != nil {
 		return nil, nil, errs.New(errs.Internal, "cannot record the start of a command: %w", err)
 	}
-	life, cancel := context.WithCancel(t.life)
+	t.logger.Info("running a task", "id", id, "program", task.GetCommand()[0])
+	if !supervised {
+		return t.track(id, func(ctx context.Context, id string) error {
+			if result := t.run(ctx, t.runner, task); t.life.Err() == nil {
+				return t.finish(id, result)
+			}
+			return nil
+		}), nil, nil
+	}
+	if err := t.detach(d, task); err != nil {
+		known = &agentv1.TaskResult{State: Ended, Error: err.Error(), Logged: true}
+		return nil, known, t.finish(id, known)
+	}
+	return t.track(id, t.watch), nil, nil
+}
+
+// track lists a task as running until complete returns, whose context ends when the task is cancelled. The caller holds mu.
+func (t *Tasks) track(id string, complete func(ctx context.Context, id string) error) *running {
+	ctx, cancel := context.WithCancel(t.life)
 	one := &running{cancel: cancel, done: make(chan struct{})}
 	t.running[id] = one
-	t.prune()
-	t.logger.Info("running a task", "id", id, "program", task.GetCommand()[0])
 	t.work.Go(func() {
 		defer cancel()
-		t.run(life, task, begun)
+		if err := complete(ctx, id); err != nil {
+			t.logger.Error("cannot store the result of a task", "id", id, "error", err)
+		}
 		t.mu.Lock()
 		delete(t.running, id)
 		t.mu.Unlock()
 		close(one.done)
 	})
-	return one, nil, nil
-}
-
-// run runs the command and stores its result, unless the agent shuts down first.
-func (t *Tasks) run(ctx context.Context, task *agentv1.Task, result *agentv1.TaskResult) {
-	timeout := defaultTimeout
-	if d := task.GetTimeout().AsDuration(); d > 0 {
-		timeout = d
-	}
-	var env []string
-	for name, value := range task.GetEnvironment() {
-		env = append(env, name+"="+value)
-	}
-	slices.Sort(env)
-	out := &tail{}
-	exit, err := t.runner.Stream(ctx, host.Command{
-		Path: task.GetCommand()[0], Args: task.GetCommand()[1:], Stdin: bytes.NewReader(task.GetStdin()), Env: env, Timeout: timeout,
-	}, out, out)
-	if t.life.Err() != nil {
-		return
-	}
-	result.State, result.Exit, result.Output, result.Ended = Ended, int32(exit), out.bytes(), timestamppb.Now()
-	if errors.Is(err, context.Canceled) {
-		result.Error = "killed: cancelled or timed out"
-	} else if err != nil {
-		result.Error = err.Error()
-	}
-	result.Files = t.collect(task.GetCollect())
-	if err := t.write(task.GetId(), result); err != nil {
-		t.logger.Error("cannot store the result of a task", "id", task.GetId(), "error", err)
-	}
-}
-
-// collect reads the tails of files, up to maxCollected bytes in total.
-func (t *Tasks) collect(paths []string) []*agentv1.TaskFile {
-	var files []*agentv1.TaskFile
-	room := int64(maxCollected)
-	for _, path := range paths {
-		f := &agentv1.TaskFile{Path: path}
-		data, size, err := t.readTail(path, room)
-		if err != nil {
-			f.Error = err.Error()
-		}
-		f.Data, f.Size = data, uint64(size)
-		room -= int64(len(data))
-		files = append(files, f)
-	}
-	return files
-}
-
-// readTail returns at most the last limit bytes of a file, and the file's size.
-func (t *Tasks) readTail(path string, limit int64) ([]byte, int64, error) {
-	// Without O_NONBLOCK, opening a named pipe would wait for a writer.
-	f, err := os.OpenFile(filepath.Join(t.host.Root, path), os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, 0, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, 0, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, 0, errors.New("not a regular file")
-	}
-	if _, err := f.Seek(max(0, info.Size()-limit), io.SeekStart); err != nil {
-		return nil, info.Size(), err
-	}
-	data, err := io.ReadAll(io.LimitReader(f, limit))
-	return data, info.Size(), err
-}
-
-func (t *Tasks) read(id string) (*agentv1.TaskResult, error) {
-	data, err := t.host.ReadFile(Dir + "/" + id)
-	if err != nil {
-		return nil, err
-	}
-	r := &agentv1.TaskResult{}
-	return r, proto.Unmarshal(data, r)
-}
-
-func (t *Tasks) write(id string, r *agentv1.TaskResult) error {
-	data, err := proto.Marshal(r)
-	if err != nil {
-		return err
-	}
-	if err := t.host.MkdirAll(Dir, 0o700); err != nil {
-		return err
-	}
-	return t.host.WriteFile(Dir+"/"+id, data, host.Attributes{Mode: 0o600})
-}
-
-// prune deletes the oldest results beyond the limits. Errors are ignored: the next task tries again.
-func (t *Tasks) prune() {
-	dir := filepath.Join(t.host.Root, Dir)
-	entries, _ := os.ReadDir(dir)
-	var files []fs.FileInfo
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && t.running[e.Name()] == nil {
-			files = append(files, info)
-		}
-	}
-	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
-	var size int64
-	for i, f := range files {
-		if size += f.Size(); i >= maxKept || size > maxKeptBytes {
-			_ = os.Remove(filepath.Join(dir, f.Name()))
-		}
-	}
-}
-
-// tail keeps the last maxOutput bytes written to it. It is safe for concurrent use.
-type tail struct {
-	mu  sync.Mutex
-	buf []byte
-}
-
-func (e *tail) Write(p []byte) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.buf = append(e.buf, p...)
-	if len(e.buf) > 2*maxOutput {
-		e.buf = append(e.buf[:0], e.buf[len(e.buf)-maxOutput:]...)
-	}
-	return len(p), nil
-}
-
-func (e *tail) bytes() []byte {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.buf[max(0, len(e.buf)-maxOutput):]
+	return one
 }

@@ -30,7 +30,7 @@ func shell(id, script string) *agentv1.Task {
 func TestOnce(t *testing.T) {
 	root := t.TempDir()
 	counter := filepath.Join(root, "count")
-	task := shell("run-1.restart.1", "echo x >> "+counter+"; echo $WHO; echo no >&2; exit 3")
+	task := shell("run-1.restart.1", "echo x >> "+counter+"; echo $WHO; echo no; exit 3")
 	task.Environment = map[string]string{"WHO": "me"}
 	for range 3 {
 		got, err := tasks(t, root).Do(t.Context(), task)

@@ -7,6 +7,8 @@
 //	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
 //	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
 //	                          "undo boot" during an upgrade
+//
+// The agent also starts this program as the supervisor of each command that a person runs: see package supervisor.
 package main
 
 import (
@@ -27,6 +29,8 @@ import (
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/programs"
+	"github.com/provisionr/provisionr/agent/supervisor"
+	"github.com/provisionr/provisionr/agent/task"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/version"
 )
@@ -88,6 +92,15 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		ctx, stop := cancelOnSignal(ctx)
 		defer stop()
 		err = runAgent(ctx, &h, stderr)
+	case supervisor.ExecArgument, supervisor.TaskArgument:
+		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxProcs))
+		ctx, stop := cancelOnSignal(ctx)
+		defer stop()
+		if flags.Arg(0) == supervisor.TaskArgument {
+			err = task.Supervise(ctx, &h, units)
+		} else {
+			err = supervisor.ServeExec(ctx, units)
+		}
 	case "status":
 		var s *agent.Status
 		if s, err = agent.ReadStatus(h); err == nil {
@@ -142,6 +155,7 @@ func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+	parts.Commands = supervisor.Runner{Root: h.Root}
 	// The path refers to this process, so it is not under -root.
 	program, err := programs.Sum(&host.Host{Root: "/"}, "/proc/self/exe")
 	if err != nil {

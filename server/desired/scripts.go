@@ -3,6 +3,7 @@ package desired
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/schedule"
 	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/shebang"
 	"github.com/provisionr/provisionr/internal/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -54,12 +56,23 @@ func addTimers(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec) error {
 	return nil
 }
 
+// interpreter returns what precedes a timer's script in ExecStart (systemd.service(5)).
+func interpreter(t *provisionrv1.Timer) (words string) {
+	for _, word := range shebang.Interpreter(t.Run) {
+		if t.Render && strings.Contains(word, "{{") {
+			return "" // Only the machine knows the #! line, so it is left to the kernel.
+		}
+		if strings.ContainsAny(word, " \t\r\"'\\;") {
+			word = strconv.Quote(word)
+		}
+		words += strings.NewReplacer("%", "%%", "$", "$$").Replace(word) + " "
+	}
+	return words
+}
+
 func jobUnit(t *provisionrv1.Timer) string {
 	name := job.Name(t.Name)
-	start := name.Script()
-	if !strings.HasPrefix(t.Run, "#!") {
-		start = "/bin/sh -e " + start
-	}
+	start := interpreter(t) + name.Script()
 	// A run that is caught up starts during the boot.
 	return fmt.Sprintf(`[Unit]
 Description=Job %s

@@ -1,17 +1,14 @@
 package workflow
 
 import (
-	"cmp"
 	"context"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -22,8 +19,6 @@ const (
 	askTimeout = longPoll + 15*time.Second
 	// resultGrace is how long a machine has to report a command that is overdue or cancelled, before the result counts as unknown.
 	resultGrace = 2 * time.Minute
-	// minRedacted is the length of the shortest line of a secret that is redacted. Shorter ones, like "}", match everywhere.
-	minRedacted = 4
 )
 
 // command runs a task on a machine. The agent deduplicates by task id, so the same request both starts the task and polls it.
@@ -48,6 +43,7 @@ func (c command) abort(ctx context.Context, x *executor) outcome {
 func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent bool) outcome {
 	task := proto.CloneOf(c.task)
 	task.Id, task.Wait = x.key, durationpb.New(longPoll)
+	task.Secrets = c.secrets
 	used := secrets{}
 	for variable, name := range c.secrets {
 		value, err := used.open(x, name)
@@ -94,6 +90,9 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	out := outcome{
 		unknown: r.GetState() != "ended", exit: r.GetExit(), problem: clip(used.redact(r.GetError())), output: clip(used.redact(string(r.GetOutput()))),
 	}
+	if killed := !out.unknown && out.problem != "" && r.GetStarted() != nil; killed && !r.GetLogged() {
+		out.problem += "; this machine's old agent may leave child processes running: see `provisionr agents upgrade`"
+	}
 	for _, f := range r.GetFiles() {
 		data := []byte(used.redact(string(f.GetData())))
 		out.files = append(out.files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Data: data, Error: f.GetError()})
@@ -101,8 +100,8 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	return out
 }
 
-// secrets maps each line of the secrets that an operation uses to the name of its secret.
-type secrets map[string]string
+// secrets masks the secrets that an operation uses.
+type secrets mask.Set
 
 // open returns the value of a secret and remembers it for redact.
 func (s secrets) open(x *executor, name string) (string, error) {
@@ -111,19 +110,9 @@ func (s secrets) open(x *executor, name string) (string, error) {
 		return "", err
 	}
 	value, err := x.Secret(record)
-	for line := range strings.Lines(string(value)) {
-		if line = strings.TrimSpace(line); len(line) >= minRedacted {
-			s[line] = name
-		}
-	}
+	mask.Set(s).Add(name, string(value))
 	return string(value), err
 }
 
-// redact replaces secrets by their names. The longest match wins, because one secret may contain another.
-func (s secrets) redact(text string) string {
-	var pairs []string
-	for _, line := range slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
-		pairs = append(pairs, line, "[secret "+s[line]+"]")
-	}
-	return strings.NewReplacer(pairs...).Replace(text)
-}
+// redact replaces secrets by their names.
+func (s secrets) redact(text string) string { return mask.Set(s).Replace(text) }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/shebang"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -345,8 +346,10 @@ func (p *machinePlanner) command() (command, error) {
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
-		// The script is an argument: on standard input, the first program that reads would consume the rest of it.
-		task.Command = []string{"/bin/sh", "-ec", script}
+		if err := shebang.Check(script); err != nil {
+			return command{}, fmt.Errorf("cannot run the script: %w", err)
+		}
+		task.Command = shebang.Command(script)
 		for _, earlier := range p.run.GetSteps()[:p.step.GetStep()] {
 			if name := "OUTPUT_" + strings.ReplaceAll(earlier.GetName(), "-", "_"); strings.Contains(script, name) {
 				env[name] = strings.TrimSpace(earlier.GetOutput())
@@ -362,6 +365,9 @@ func (p *machinePlanner) command() (command, error) {
 func (p *machinePlanner) commandText() string {
 	if action := p.current().GetAction(); action != "" {
 		return "action " + action
+	}
+	if script := p.current().GetScript(); shebang.Has(script) {
+		return text.Clip(script, maxCommand)
 	}
 	c, _ := p.command() // advanceCommand reports the error.
 	return text.Clip(shellQuote(c.task.GetCommand()), maxCommand)

@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/shebang"
 	"github.com/provisionr/provisionr/internal/text"
 )
 
@@ -88,18 +89,13 @@ func (j *job) shell(source string) (argv []string, input *strings.Reader) {
 	return argv, strings.NewReader(b.String())
 }
 
-// interpreter returns the quoted words of a script's #! line: a program and at most one argument, as in execve(2).
+// interpreter returns the quoted words that run a script.
 func interpreter(source string) string {
-	first, _, _ := strings.Cut(source, "\n")
-	line, ok := strings.CutPrefix(first, "#!")
-	if !ok {
-		return "/bin/sh -e"
+	words := shebang.Interpreter(source)
+	for i, word := range words {
+		words[i] = text.ShellQuote(word)
 	}
-	line = strings.TrimSpace(line)
-	if i := strings.IndexAny(line, " \t"); i >= 0 {
-		return text.ShellQuote(line[:i]) + " " + text.ShellQuote(strings.TrimSpace(line[i:]))
-	}
-	return text.ShellQuote(line)
+	return strings.Join(words, " ")
 }
 
 // test reports whether the job's test holds. One that gives no answer is an error.

@@ -1,16 +1,14 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
+	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -52,9 +50,9 @@ func (c *command) describe(ctx context.Context, cause, next, output string) *con
 	return f
 }
 
-// mask hides each line of the pool's secrets, which a script may also have read from a file, and the password of the proxy.
+// mask hides the pool's secrets, which a script may also have read from a file, and the password of the proxy.
 func (c *command) mask(ctx context.Context, output string) string {
-	masks := map[string]string{}
+	masks := mask.Set{}
 	if url := c.state.Machine.GetHttpProxy(); url != "" {
 		masks[url] = fetch.Redacted(url)
 	}
@@ -63,15 +61,7 @@ func (c *command) mask(ctx context.Context, output string) string {
 		if err != nil {
 			return "the output is withheld, because secret " + ref.Name + " cannot be read to mask it"
 		}
-		for line := range strings.Lines(string(value)) {
-			masks[strings.TrimSpace(line)] = "[secret " + ref.Name + "]"
-		}
+		masks.Add(ref.Name, string(value))
 	}
-	delete(masks, "")
-	var pairs []string
-	// The longest first, since one may begin with another.
-	for _, line := range slices.SortedFunc(maps.Keys(masks), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
-		pairs = append(pairs, line, masks[line])
-	}
-	return strings.NewReplacer(pairs...).Replace(output)
+	return masks.Replace(output)
 }

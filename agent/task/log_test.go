@@ -1,0 +1,111 @@
+package task
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/agent/secrets"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func do(t *testing.T, x *Tasks, task *agentv1.Task) *agentv1.TaskResult {
+	t.Helper()
+	result, err := x.Do(t.Context(), task)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+// next waits for the part of a log at an offset.
+func next(t *testing.T, x *Tasks, id string, offset uint64) *agentv1.OutputPart {
+	t.Helper()
+	part, err := x.ReadOutput(t.Context(), &agentv1.ReadOutput{Task: id, Offset: offset, Wait: durationpb.New(time.Minute)})
+	if err != nil || len(part.GetChunks()) == 0 {
+		t.Fatalf("got %v, %v; want chunks", part, err)
+	}
+	return part
+}
+
+// whole returns the two streams of a log, and how much it lacks.
+func whole(t *testing.T, x *Tasks, id string) (stdout, stderr string, dropped uint64) {
+	t.Helper()
+	streams := map[bool][]byte{}
+	for part := (&agentv1.OutputPart{}); !part.GetComplete(); {
+		part = next(t, x, id, part.GetNext())
+		for _, c := range part.GetChunks() {
+			streams[c.GetStderr()] = append(streams[c.GetStderr()], c.GetData()...)
+			dropped += c.GetDropped()
+		}
+	}
+	return string(streams[false]), string(streams[true]), dropped
+}
+
+func TestAPromptIsReadableWhileTheCommandRuns(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	task := shell("a", "printf 'Continue? '; sleep 60")
+	task.Wait = nil
+	go x.Do(t.Context(), task)
+	if part := next(t, x, "a", 0); string(part.GetChunks()[0].GetData()) != "Continue? " || part.GetComplete() {
+		t.Errorf("got %v, want the prompt", part)
+	}
+}
+
+func TestSecretsAreMaskedOnDisk(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	if err := x.host.MkdirAll(secrets.Dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(x.path(secrets.Dir, "s-db.key.3"), []byte("of the pool\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	task := shell("a", "printf hun; echo of the pool >&2; echo ter2")
+	task.Environment, task.Secrets = map[string]string{"PW": "hunter2"}, map[string]string{"PW": "pw"}
+	result := do(t, x, task)
+	if stdout, stderr, _ := whole(t, x, "a"); stdout != "[secret pw]\n" || stderr != "[secret db.key]\n" || string(result.GetStdout()) != stdout {
+		t.Errorf("got %q, %q and %v; want both masked", stdout, stderr, result)
+	}
+}
+
+func TestALongLogKeepsItsBeginningAndEnd(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	result := do(t, x, shell("a", "echo first; head -c 20000000 /dev/zero; echo last"))
+	got, _, dropped := whole(t, x, "a")
+	if !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") || len(got) > maxHead+maxTail {
+		t.Errorf("got %d bytes from %q to %q", len(got), got[:6], got[len(got)-5:])
+	}
+	const printed = 20000011
+	if uint64(len(got))+dropped != printed || result.GetPrinted() != printed || result.GetStdoutCut() != printed-maxOutput {
+		t.Errorf("kept %d, dropped %d, printed %d, cut %d of %d", len(got), dropped, result.GetPrinted(), result.GetStdoutCut(), printed)
+	}
+}
+
+func TestAFullDiskFailsNoCommand(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	if err := x.host.MkdirAll(logDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink("/dev/full", x.path(logDir, "a")); err != nil {
+		t.Fatal(err)
+	}
+	if got := do(t, x, shell("a", "echo done")); got.GetError() != "" || string(got.GetStdout()) != "done\n" {
+		t.Errorf("got %v, want success", got)
+	}
+	whole(t, x, "a")
+}
+
+func TestOldLogsAreDeleted(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	do(t, x, shell("old", "true"))
+	if err := os.Chtimes(x.path(logDir, "old"), time.Time{}, time.Now().Add(-maxLogAge-time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+	do(t, x, shell("new", "true"))
+	if part, err := x.ReadOutput(t.Context(), &agentv1.ReadOutput{Task: "old"}); err != nil || !part.GetAbsent() {
+		t.Errorf("got %v, %v; want it absent", part, err)
+	}
+}

@@ -1,0 +1,133 @@
+package task
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/secrets"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+const (
+	// maxOutput bounds the tail of a command's output in its result, maxCollected all files of one task, in bytes.
+	maxOutput    = 16 << 10
+	maxCollected = 1 << 20
+	// defaultTimeout applies to tasks without a timeout.
+	defaultTimeout = 5 * time.Minute
+)
+
+// run runs a task's command, writes its log, and returns its result.
+func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agentv1.TaskResult {
+	result := &agentv1.TaskResult{State: Ended, Started: timestamppb.Now(), Logged: true}
+	// A script may print a file that has one of the pool's secrets.
+	masks := secrets.Masks(s.host)
+	for variable, name := range task.GetSecrets() {
+		masks.Add(name, task.GetEnvironment()[variable])
+	}
+	log := &log{file: s.createLog(task.GetId())}
+	var both, alone tail
+	stdout := masks.Writer(io.MultiWriter(log.stream(false), &both, &alone))
+	stderr := masks.Writer(io.MultiWriter(log.stream(true), &both))
+
+	exit, err := runner.Stream(ctx, command(task), stdout, stderr)
+	_, _ = stdout.Close(), stderr.Close() // None of their writers fails.
+	log.close()
+
+	result.Exit, result.Ended = int32(exit), timestamppb.Now()
+	result.Output, result.Printed = both.bytes(), both.written
+	result.Stdout, result.StdoutCut = alone.bytes(), alone.written-uint64(len(alone.bytes()))
+	if errors.Is(err, context.Canceled) {
+		result.Error = "killed: cancelled or timed out"
+	} else if err != nil {
+		result.Error = err.Error()
+	}
+	result.Files = s.collect(task.GetCollect())
+	return result
+}
+
+func command(task *agentv1.Task) host.Command {
+	c := host.Command{Path: task.GetCommand()[0], Args: task.GetCommand()[1:], Timeout: defaultTimeout}
+	if d := task.GetTimeout().AsDuration(); d > 0 {
+		c.Timeout = d
+	}
+	if len(task.GetStdin()) > 0 {
+		c.Stdin = bytes.NewReader(task.GetStdin())
+	}
+	for name, value := range task.GetEnvironment() {
+		c.Env = append(c.Env, name+"="+value)
+	}
+	slices.Sort(c.Env)
+	return c
+}
+
+// collect reads the tails of files, up to maxCollected bytes in total.
+func (s store) collect(paths []string) []*agentv1.TaskFile {
+	var files []*agentv1.TaskFile
+	room := int64(maxCollected)
+	for _, path := range paths {
+		f := &agentv1.TaskFile{Path: path}
+		data, size, err := s.readTail(path, room)
+		if err != nil {
+			f.Error = err.Error()
+		}
+		f.Data, f.Size = data, uint64(size)
+		room -= int64(len(data))
+		files = append(files, f)
+	}
+	return files
+}
+
+// readTail returns at most the last limit bytes of a file, and the file's size.
+func (s store) readTail(path string, limit int64) ([]byte, int64, error) {
+	// Without O_NONBLOCK, opening a named pipe would wait for a writer.
+	f, err := os.OpenFile(filepath.Join(s.host.Root, path), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, 0, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, 0, errors.New("not a regular file")
+	}
+	if _, err := f.Seek(max(0, info.Size()-limit), io.SeekStart); err != nil {
+		return nil, info.Size(), err
+	}
+	data, err := io.ReadAll(io.LimitReader(f, limit))
+	return data, info.Size(), err
+}
+
+// tail keeps the last maxOutput bytes written to it. It is safe for concurrent use.
+type tail struct {
+	mu      sync.Mutex
+	buf     []byte
+	written uint64
+}
+
+func (e *tail) Write(p []byte) (int, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.buf, e.written = append(e.buf, p...), e.written+uint64(len(p))
+	if len(e.buf) > 2*maxOutput {
+		e.buf = append(e.buf[:0], e.buf[len(e.buf)-maxOutput:]...)
+	}
+	return len(p), nil
+}
+
+func (e *tail) bytes() []byte {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.buf[max(0, len(e.buf)-maxOutput):]
+}
