@@ -59,6 +59,7 @@ func TestWorkflows(t *testing.T) {
 		run  func(*dev, *testing.T)
 	}{
 		{"support-bundle", (*dev).supportBundle},
+		{"reviewed plan", (*dev).reviewedPlan},
 		{"rolling-restart", (*dev).rollingRestart},
 		{"renew-secret", (*dev).renewSecret},
 		{"security-updates", (*dev).securityUpdates},

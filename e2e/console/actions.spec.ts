@@ -67,7 +67,7 @@ for (const [button, outcome] of [["Approve", "succeeded"], ["Reject", "rejected"
     await press(page, "Start");
     await follow(page, "Approve or reject");
     await page.getByLabel("Comment").fill(markup);
-    await shows(page, "Keep only 10 snapshots?");
+    await shows(page, /Keep only 10 snapshots\?.*purge as root.*PARAM_keep=10.*Plan fingerprint/s);
     await press(page, button);
     await expect(page.locator("#heading .badge")).toHaveText(outcome);
     await expect(page.locator("q")).toHaveText(markup);

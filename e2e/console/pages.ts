@@ -23,6 +23,7 @@ export const pages: Record<string, Question> = {
   "/machines/zk-2/events": { question: "What happened to this machine?", clicks: [/^zk-2:/, "Events"], answer: "DriftRepaired" },
   "/machines/zk-2/console": { question: "What did it print while booting?", clicks: [/^zk-2:/, "Console"], answer: /zk-2 \S+\[\d+\]:/ },
   "/workflows": { question: "What ran, and what runs next?", clicks: ["Workflows"], answer: /compact-1.*Next scheduled runs\s+reminder/s },
+  "/workflows/compact": { question: "What does this workflow do?", clicks: ["Workflows", /^compact$/], answer: /keep.*purged.*compact-1/s },
   "/runs/compact-1": { question: "What am I asked to approve?", clicks: [/compact-1 needs/], answer: /Keep only 3 snapshots.*purge.*inspected/s },
   "/events": { question: "What just happened?", clicks: ["Events"], answer: /Token \S+ was created/ },
   "/names": { question: "Do a name and its address agree?", clicks: ["Names"], answer: /10\.214\.\d+\.\d+\s+zk-1\.provisionr\.internal\s+ok/ },

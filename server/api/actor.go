@@ -8,8 +8,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/workflow"
 )
 
 // Actor makes the changes of workflow runs through the API's own methods, with their validation and role checks.
@@ -40,26 +42,35 @@ func requestID(id string) string {
 }
 
 // Scale changes the size of a pool.
-func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool string, size uint32) error {
+func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool string, size uint32, seen workflow.Versions) error {
 	ctx, err := a.as(ctx, who)
 	if err != nil {
 		return err
+	}
+	if v := seen[workflow.ObjectName{Kind: "Pool", Name: pool}]; v != nil {
+		ctx = context.WithValue(ctx, conditionsKey{}, &conditions{precondition: &raftlogv1.Precondition{Versions: []*provisionrv1.Version{v}}})
 	}
 	_, err = (&poolService{base: a.base}).ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: pool, Size: size, RequestId: requestID(id)})
 	return err
 }
 
 // Apply applies a manifest and returns the generation of each of its pools.
-func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifest string) (generations map[string]uint64, err error) {
-	if ctx, err = a.as(ctx, who); err != nil {
+func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifest string, seen workflow.Versions) (map[string]uint64, error) {
+	ctx, err := a.as(ctx, who)
+	if err != nil {
 		return nil, err
 	}
 	objects, err := spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(manifest)}}, spec.Options{Done: ctx.Done()})
 	if err != nil {
 		return nil, err
 	}
+	for _, o := range objects {
+		if m := spec.Metadata(o); m.GetVersion() == nil {
+			m.Version = seen[workflow.NameOf(o)]
+		}
+	}
 	resp, err := (&manifestService{base: a.base}).Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: requestID(id)})
-	generations = map[string]uint64{}
+	generations := map[string]uint64{}
 	for _, c := range resp.GetChanges() {
 		if c.GetGeneration() != 0 {
 			generations[c.GetName()] = c.GetGeneration()

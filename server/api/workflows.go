@@ -71,7 +71,11 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 		return nil, err
 	}
 	if req.DryRun {
-		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run)}, nil
+		plan, err := workflow.Plan(ctx, snapshot, &Actor{s.base}, start.Run)
+		if err != nil {
+			return nil, err
+		}
+		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run), Plan: plan}, nil
 	}
 	start.Run.Key, start.Secrets = key, secrets
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
@@ -89,6 +93,27 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 func runSummary(r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
 	r = runDetails(r, false)
 	r.Spec, r.Selected = nil, nil
+	for _, step := range r.Steps {
+		hidePlan(step)
+	}
+	return r
+}
+
+// hidePlan removes the plan from a copy of a step.
+func hidePlan(step *provisionrv1.StepRun) {
+	if step.Gate != nil {
+		step.Gate = state.ShallowCopy(step.Gate)
+		step.Gate.Plan = nil
+	}
+}
+
+// withPermittedPlans removes from a copy of a run the plans that the caller may not see, because they can hold the output of steps.
+func withPermittedPlans(ctx context.Context, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	for _, step := range r.Steps {
+		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
+			hidePlan(step)
+		}
+	}
 	return r
 }
 
@@ -173,12 +198,12 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return runDetails(run, mayOperate(ctx, run)), nil
+			return withPermittedPlans(ctx, runDetails(run, mayOperate(ctx, run))), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return runDetails(run, mayOperate(ctx, run)), nil
+			return withPermittedPlans(ctx, runDetails(run, mayOperate(ctx, run))), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}

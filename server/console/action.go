@@ -26,8 +26,9 @@ type proposal struct {
 	// Losses are shown first, and mark the action as destructive.
 	Losses                        []string
 	Effects, Interrupts, Provider []string
-	// Steps are shown verbatim.
-	Steps  []string
+	// Plan is what a new run would do, and Gate what a run asks.
+	Plan   []*provisionrv1.StepPlan
+	Gate   *provisionrv1.Gate
 	Diff   []*provisionrv1.FieldChange
 	Fields []field
 	// Pinned values are submitted as they are, so that the action applies to exactly what was shown.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -19,17 +20,17 @@ func digest(lines []string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", lines)))
 }
 
-// checkShown fails unless the form showed exactly these lines.
-func (r *request) checkShown(lines []string) error {
-	if r.FormValue("shown") != digest(lines) {
+// checkShown fails unless the form showed exactly what has this digest.
+func (r *request) checkShown(digest string) error {
+	if r.FormValue("shown") != digest {
 		return errs.New(errs.Conflict, "the steps have changed since you opened this page").WithHint("review them again")
 	}
 	return nil
 }
 
-func (r *request) plannedSteps(ctx context.Context) ([]string, error) {
+func (r *request) plannedSteps(ctx context.Context) ([]*provisionrv1.StepPlan, error) {
 	plan, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: r.parameters(), DryRun: true})
-	return plan.GetSteps(), err
+	return plan.GetPlan(), err
 }
 
 func proposeStart(ctx context.Context, r *request) (*proposal, error) {
@@ -38,7 +39,10 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 	if err := cmp.Or(errWorkflow, errPools); err != nil {
 		return nil, err
 	}
-	form := &proposal{method: provisionrv1.WorkflowService_RunWorkflow_FullMethodName, title: "Start " + nameOf(w), parents: workflowParents()}
+	form := &proposal{
+		method: provisionrv1.WorkflowService_RunWorkflow_FullMethodName, title: "Start " + nameOf(w),
+		parents: append(workflowParents(), workflowLink(nameOf(w))),
+	}
 	var secrets []field
 	form.Fields, secrets = parameterFields(w.GetSpec(), namesOf(pools.GetPools()))
 	if !r.reviewing() && len(form.Fields) > 0 {
@@ -48,7 +52,7 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 	if err != nil {
 		return form, err
 	}
-	form.Fields, form.Steps, form.Pinned, form.Button = secrets, steps, map[string]any{"shown": digest(steps)}, "Start"
+	form.Fields, form.Plan, form.Pinned, form.Button = secrets, steps, map[string]any{"shown": runplan.Fingerprint(steps...)}, "Start"
 	args, values := []string{nameOf(w)}, r.parameters()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		form.Pinned[parameterPrefix+name] = values[name]
@@ -61,7 +65,7 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 
 func startWorkflow(ctx context.Context, r *request) (*page, error) {
 	steps, err := r.plannedSteps(ctx)
-	if err := cmp.Or(err, r.checkShown(steps)); err != nil {
+	if err := cmp.Or(err, r.checkShown(runplan.Fingerprint(steps...))); err != nil {
 		return nil, err
 	}
 	parameters := r.parameters()
@@ -92,13 +96,13 @@ func proposeAnswer(ctx context.Context, r *request) (*proposal, error) {
 		parents: runParents(r.name()), command: command("workflow approve", r.name()),
 		// In a textarea, Enter does not submit the form, which would approve.
 		Fields: []field{{Name: "comment", Label: "Comment", Type: "textarea", Help: "Required for a rejection. It is recorded with your name."}},
-		Steps:  gate.GetShown(), Pinned: map[string]any{"shown": digest(gate.GetShown())}, Button: "Approve", Reject: true,
+		Gate:   gate, Pinned: map[string]any{"shown": digest(gate.GetShown())}, Button: "Approve", Reject: true,
 	}, nil
 }
 
 func answerRun(ctx context.Context, r *request) (*page, error) {
 	gate, err := r.getGate(ctx)
-	if err := cmp.Or(err, r.checkShown(gate.GetShown())); err != nil {
+	if err := cmp.Or(err, r.checkShown(digest(gate.GetShown()))); err != nil {
 		return nil, err
 	}
 	approve, comment := !r.Form.Has("reject"), strings.TrimSpace(r.FormValue("comment"))

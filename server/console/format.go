@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -26,6 +27,12 @@ func templateFuncs() template.FuncMap {
 		"stillServes": func() string { return findings.StillServes },
 		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
+
+		"escaped":     linediff.Visible,
+		"fingerprint": runplan.Shown,
+		"losses":      runplan.Losses,
+		"visible":     runplan.Visible,
+		"waves":       runplan.Waves,
 
 		"count":   text.Count,
 		"elapsed": elapsed,

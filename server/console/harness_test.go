@@ -79,6 +79,7 @@ func (f *fixture) Invoke(_ context.Context, method string, req, resp any, _ ...g
 func populate(m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		switch field := m.Descriptor().Fields().Get(i); {
+		case field.Message() == m.Descriptor(): // It would nest without end.
 		case field.IsMap():
 			entries := m.Mutable(field).Map()
 			entries.Set(populated(field.MapKey().Default()).MapKey(), populated(entries.NewValue()))

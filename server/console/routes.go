@@ -23,6 +23,7 @@ func pages() map[string]handler {
 		"/machines/{name}/console":   machineTab(machineConsole),
 		"/machines/{name}/events":    machineTab(machineEvents),
 		"/workflows":                 workflowsPage,
+		"/workflows/{name}":          workflowPage,
 		"/runs/{name}":               runPage,
 		"/events":                    eventsPage,
 		"/names":                     namesPage,

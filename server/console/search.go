@@ -10,9 +10,10 @@ import (
 )
 
 type searchView struct {
-	Query    string
-	Pools    []*provisionrv1.Pool
-	Machines paged[*provisionrv1.Machine]
+	Query     string
+	Pools     []*provisionrv1.Pool
+	Workflows []link
+	Machines  paged[*provisionrv1.Machine]
 }
 
 func machineMatches(query string, m *provisionrv1.Machine) bool {
@@ -21,7 +22,7 @@ func machineMatches(query string, m *provisionrv1.Machine) bool {
 	return matches(query, m.GetSpec().GetFqdn(), s.GetAddress(), s.GetAddress6(), s.GetVpnAddress()) || query == nameOf(m) || query == s.GetProviderId()
 }
 
-// searchPage finds pools and machines, and goes straight to an exact or single match.
+// searchPage finds pools, machines and workflows, and goes straight to an exact or single match.
 func searchPage(ctx context.Context, r *request) (*page, error) {
 	query := strings.TrimSpace(r.FormValue("q"))
 	list, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
@@ -31,13 +32,30 @@ func searchPage(ctx context.Context, r *request) (*page, error) {
 	}
 	pools := filter(list.GetPools(), func(p *provisionrv1.Pool) bool { return matches(query, nameOf(p)) })
 	machines = filter(machines, func(m *provisionrv1.Machine) bool { return machineMatches(query, m) })
+	workflows, err := r.findWorkflows(ctx, query)
 	switch {
+	case err != nil:
+		return nil, err
 	case slices.Contains(namesOf(pools), query):
 		return &page{redirect: "/pools/" + query}, nil
 	case slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m.GetSpec().GetSlot() == query }):
 		return &page{redirect: "/machines/" + query}, nil
-	case len(machines) == 1 && len(pools) == 0:
+	case len(machines) == 1 && len(pools)+len(workflows) == 0:
 		return &page{redirect: "/machines/" + nameOf(machines[0])}, nil
 	}
-	return &page{view: "search", Title: "Search", Data: searchView{query, head(pools, pageSize), paginate(r.URL, "page", machines)}}, nil
+	v := searchView{query, head(pools, pageSize), head(workflows, pageSize), paginate(r.URL, "page", machines)}
+	return &page{view: "search", Title: "Search", Data: v}, nil
+}
+
+func (r *request) findWorkflows(ctx context.Context, query string) (found []link, err error) {
+	if !r.may(provisionrv1.WorkflowService_ListWorkflows_FullMethodName, "") {
+		return nil, nil
+	}
+	list, err := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
+	for _, info := range list.GetWorkflows() {
+		if name := nameOf(info.GetWorkflow()); matches(query, name) {
+			found = append(found, workflowLink(name))
+		}
+	}
+	return found, err
 }

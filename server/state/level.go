@@ -42,6 +42,8 @@ const (
 	LevelBrakes = 6
 	// LevelAgents stores the level of each agent, and ends a reboot only after the first proofs of the new boot.
 	LevelAgents = 6
+	// LevelPlans stores the plan of a run with each approval request, and binds the approval to it.
+	LevelPlans = 6
 	// LevelRunDetails stores the warnings of a run's steps.
 	LevelRunDetails = 6
 )

@@ -2,12 +2,14 @@ package workflow
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -24,32 +26,51 @@ func (p *planner) approved(a *provisionrv1.Approval, defaultExpiry time.Duration
 	answers := gate.GetAnswers()
 	rejection := slices.IndexFunc(answers, func(a *provisionrv1.ApprovalAnswer) bool { return !a.GetApproved() })
 	switch {
-	case err != nil:
-		p.failStep(err.Error())
-	case gate == nil:
-		p.ask(&provisionrv1.Gate{Approval: a, Shown: question, Expires: p.after(orDefault(a.GetExpires(), defaultExpiry))})
 	case rejection >= 0:
 		p.refuse(runstate.Rejected, fmt.Sprintf("by %s: %s", answers[rejection].GetCaller().GetName(), answers[rejection].GetComment()))
-	case !slices.Equal(question, gate.GetShown()):
-		p.ask(&provisionrv1.Gate{Approval: a, Shown: question, Expires: gate.GetExpires()})
-		p.event(&provisionrv1.Event{
-			Reason: "WorkflowQuestionChanged", Warning: len(answers) > 0, Message: "what run " + p.name() + " would do next has changed: earlier approvals are void",
-		})
-	case len(answers) >= state.Quorum(a):
+	case err != nil:
+		p.failStep(err.Error())
+	case gate != nil && len(answers) < state.Quorum(a) && p.due(gate.GetExpires().AsTime()):
+		p.refuse(runstate.Expired, "not approved by "+gate.GetExpires().AsTime().Format(time.RFC3339))
+	case gate == nil:
+		if question != nil {
+			question.Expires = p.after(orDefault(a.GetExpires(), defaultExpiry))
+			p.ask(question)
+		}
+	case question != nil && !slices.Equal(question.GetShown(), gate.GetShown()):
+		question.Expires = gate.GetExpires()
+		p.ask(question)
+		p.questionChanged(runplan.Changed(gate.GetPlan(), question.GetPlan()), len(answers) > 0)
+	case question != nil && len(answers) >= state.Quorum(a):
 		s := p.editStep()
 		s.State, s.Deadline = runstate.Running, p.after(timeoutOf(p.spec()))
 		p.setState(runstate.Running, "step "+s.GetName())
-	case p.due(gate.GetExpires().AsTime()):
-		p.refuse(runstate.Expired, "not approved by "+gate.GetExpires().AsTime().Format(time.RFC3339))
 	default:
 		if p.run.GetState() == runstate.Running { // It was resumed.
-			p.setState(runstate.Waiting, "for approval: "+question[0])
+			p.setState(runstate.Waiting, "for approval: "+gate.GetShown()[0])
 		}
 		p.request(p.id("ask", gate.GetAsked().AsTime().UnixNano()), notify(fmt.Sprintf(
 			"run %[1]s needs approval by %[2]s:\n%[3]s\nprovisionr workflow approve %[1]s\nprovisionr workflow reject %[1]s --message WHY",
-			p.name(), gate.GetExpires().AsTime().Format(time.RFC3339), strings.Join(question, "\n"))))
+			p.name(), gate.GetExpires().AsTime().Format(time.RFC3339), strings.Join(gate.GetShown(), "\n"))))
 	}
 	return false
+}
+
+// askAgain stops a step that would do something else than was approved, and asks the same approvers.
+func (p *planner) askAgain(r *review) {
+	gate := p.gateFor(r.again, r.plan)
+	gate.Expires = p.after(orDefault(r.again.GetExpires(), approvalTimeout))
+	p.ask(gate)
+	p.questionChanged([]string{p.step.GetName()}, true)
+}
+
+// questionChanged names only the steps, because everybody can read events.
+func (p *planner) questionChanged(steps []string, voids bool) {
+	message := "what run " + p.name() + " would do next has changed"
+	if len(steps) > 0 {
+		message += " in step " + abridge(steps)
+	}
+	p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: voids, Message: message + ": earlier approvals are void"})
 }
 
 func (p *planner) ask(gate *provisionrv1.Gate) {
@@ -64,24 +85,72 @@ func (p *planner) refuse(final, reason string) {
 	p.conclude(final, reason)
 }
 
-// question returns what approvers are shown: the message, then everything that the run has left to do.
-func (p *planner) question(a *provisionrv1.Approval) ([]string, error) {
+// question returns the request that approvers should see now, or nil until the run's plan has been drafted for its present revision.
+func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error) {
 	r := p.renderer(nil)
-	lines := []string{cmp.Or(clip(strings.TrimSpace(r.text(a.GetMessage()))), "Continue?")}
-	if pending := namesOf(inState(p.step, runstate.Pending)); len(pending) > 0 {
+	if r.text(a.GetMessage()); r.err != nil && approvalOf(p.spec()) != nil {
+		return nil, r.err
+	}
+	gate := p.step.GetGate()
+	answeredBeforeUpgrade := len(gate.GetAnswers()) > 0 && runplan.Shown(gate) == ""
+	if p.snapshot.FeatureLevel() < state.LevelPlans || answeredBeforeUpgrade {
+		return &provisionrv1.Gate{Approval: a, Shown: p.summary(p.message(a))}, nil
+	}
+	switch out := p.request(p.id("plan", p.run.GetRevision()), watchPlan{}); {
+	case out.problem != "":
+		return nil, errors.New(out.problem)
+	case out.review != nil:
+		return p.gateFor(a, out.review.plan), nil
+	}
+	return nil, nil
+}
+
+// gateFor returns the request to approve a plan. Its lines reach everybody, so they have placeholders for all output.
+func (p *planner) gateFor(a *provisionrv1.Approval, plan []*provisionrv1.StepPlan) *provisionrv1.Gate {
+	public := &planner{run: imagine(p.run, 0), step: p.step}
+	lines := public.summary(public.message(a))
+	if approvalOf(p.spec()) == nil {
+		lines[0] = fmt.Sprintf("What step %s would do has changed since it was approved. Continue?", p.step.GetName())
+		lines = slices.Insert(lines, 1, clip("then "+public.describe(p.step.GetStep())))
+	}
+	for i, line := range lines {
+		lines[i] = runplan.Visible(line)
+	}
+	return &provisionrv1.Gate{Approval: a, Shown: append(lines, runplan.Line(plan)), Plan: plan}
+}
+
+// message renders the question of an approval.
+func (p *planner) message(a *provisionrv1.Approval) string {
+	r := p.renderer(nil)
+	message := r.text(a.GetMessage())
+	if r.err != nil || p.computesUnknown(a.GetMessage()) {
+		message = a.GetMessage()
+	}
+	return cmp.Or(clip(strings.TrimSpace(message)), "Continue?")
+}
+
+// summary returns a message, then a line for everything that the run has left to do.
+func (p *planner) summary(message string) []string {
+	lines := []string{message}
+	if pending, _ := remaining(p.step); len(pending) > 0 {
 		lines = append(lines, clip(fmt.Sprintf("then %s: %s, on the remaining %d: %s",
 			p.step.GetName(), p.describeCommands(p.spec().GetMachines()), len(pending), strings.Join(pending, ", "))))
 	}
 	for i := int(p.step.GetStep()) + 1; i < len(p.run.GetSpec().GetSteps()); i++ {
 		lines = append(lines, clip("then "+p.describe(uint32(i))))
 	}
-	return lines, r.err
+	return lines
+}
+
+// approvalOf returns the approval that a step's definition asks for, or nil.
+func approvalOf(step *provisionrv1.WorkflowStep) *provisionrv1.Approval {
+	return cmp.Or(step.GetApprove(), step.GetMachines().GetApprove())
 }
 
 // checkApprovers refuses a run with an approval that the existing users cannot pass.
 func checkApprovers(s *state.Snapshot, run *provisionrv1.WorkflowRun) error {
 	for _, step := range run.GetSpec().GetSteps() {
-		a := cmp.Or(step.GetApprove(), step.GetMachines().GetApprove())
+		a := approvalOf(step)
 		if a == nil {
 			continue
 		}

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runstate"
@@ -39,19 +41,22 @@ func (x *executor) report(ctx context.Context, out outcome) {
 	}
 }
 
-// caller is the starter, limited to the workflow's role: an operator can edit an operator's workflow, and must not gain the rights of
-// an admin who runs it.
-func (x *executor) caller() *provisionrv1.Caller {
-	c := state.ShallowCopy(x.run.GetStarter())
-	c.Role = min(c.GetRole(), state.RoleOf(x.run.GetSpec().GetRole()))
+// callerOf returns the starter, limited to the workflow's role: an operator can edit an operator's workflow, and must not gain the rights
+// of an admin who runs it.
+func callerOf(run *provisionrv1.WorkflowRun) *provisionrv1.Caller {
+	c := state.ShallowCopy(run.GetStarter())
+	c.Role = min(c.GetRole(), state.RoleOf(run.GetSpec().GetRole()))
 	return c
 }
+
+// transient reports whether an error only means that the cluster is unavailable.
+func transient(err error) bool { return errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Timeout) }
 
 // persist repeats an idempotent call for as long as the cluster is unavailable.
 func persist(ctx context.Context, call func() error) error {
 	for {
 		err := call()
-		if !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.Timeout) || !sleep(ctx, retryInterval) {
+		if !transient(err) || !sleep(ctx, retryInterval) {
 			return err
 		}
 	}
@@ -78,8 +83,11 @@ type scalePool struct {
 }
 
 func (s scalePool) execute(ctx context.Context, x *executor) outcome {
-	if err := persist(ctx, func() error { return x.Actor.Scale(ctx, x.caller(), x.key, s.pool, s.size) }); err != nil {
-		return outcomeOf(err)
+	scale := func(id string, seen Versions) error {
+		return x.Actor.Scale(ctx, callerOf(x.run), id, s.pool, s.size, seen)
+	}
+	if out, ok := x.writeAsApproved(ctx, scale); !ok {
+		return out
 	}
 	return x.awaitGenerations(ctx, map[string]uint64{s.pool: x.Store.Read().Pool(s.pool).GetMetadata().GetGeneration()})
 }
@@ -89,12 +97,12 @@ type applyManifest string
 
 func (a applyManifest) execute(ctx context.Context, x *executor) outcome {
 	var generations map[string]uint64
-	err := persist(ctx, func() (err error) {
-		generations, err = x.Actor.Apply(ctx, x.caller(), x.key, string(a))
+	out, ok := x.writeAsApproved(ctx, func(id string, seen Versions) (err error) {
+		generations, err = x.Actor.Apply(ctx, callerOf(x.run), id, string(a), seen)
 		return err
 	})
-	if err != nil {
-		return outcomeOf(err)
+	if !ok {
+		return out
 	}
 	return x.awaitGenerations(ctx, generations)
 }
@@ -103,7 +111,7 @@ func (a applyManifest) execute(ctx context.Context, x *executor) outcome {
 type removeMachine string
 
 func (r removeMachine) execute(ctx context.Context, x *executor) outcome {
-	return outcomeOf(persist(ctx, func() error { return x.Actor.Remove(ctx, x.caller(), x.key, string(r)) }))
+	return outcomeOf(persist(ctx, func() error { return x.Actor.Remove(ctx, callerOf(x.run), x.key, string(r)) }))
 }
 
 // childRun runs another workflow to its end. The run has the operation's key, so it starts only once.
@@ -113,8 +121,12 @@ type childRun struct {
 }
 
 func (c childRun) execute(ctx context.Context, x *executor) outcome {
-	if err := persist(ctx, func() error { return c.start(ctx, x) }); err != nil && !errs.Is(err, errs.Exists) {
-		return outcomeOf(err)
+	started := func() bool { return x.Store.Read().RunWithKey(c.workflow, x.key) != nil }
+	if !started() {
+		out, ok := x.writeAsApproved(ctx, func(_ string, seen Versions) error { return c.start(ctx, x, seen) })
+		if !ok && !started() {
+			return out
+		}
 	}
 	child := c.await(ctx, x)
 	name := child.GetMetadata().GetName()
@@ -124,10 +136,14 @@ func (c childRun) execute(ctx context.Context, x *executor) outcome {
 	return outcome{handle: name, output: state.CurrentStep(child).GetOutput()}
 }
 
-func (c childRun) start(ctx context.Context, x *executor) error {
+func (c childRun) start(ctx context.Context, x *executor, seen Versions) error {
 	s := x.Store.Read()
 	if s.RunWithKey(c.workflow, x.key) != nil {
 		return nil
+	}
+	// StartRun.generation guards the time from this snapshot on.
+	if v, ok := seen[ObjectName{"Workflow", c.workflow}]; ok && !proto.Equal(v, s.Workflow(c.workflow).GetMetadata().GetVersion()) {
+		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", c.workflow)
 	}
 	parent := x.run.GetMetadata().GetName()
 	if len(slices.Collect(lineage(s, parent))) >= maxNesting {
@@ -135,12 +151,12 @@ func (c childRun) start(ctx context.Context, x *executor) error {
 	}
 	// A built-in workflow is installed when it is first called.
 	if manifest, err := workflows.Read(c.workflow); err == nil && s.Workflow(c.workflow) == nil {
-		if _, err := x.Actor.Apply(ctx, x.caller(), x.key+".install", string(manifest)); err != nil {
+		if _, err := x.Actor.Apply(ctx, callerOf(x.run), x.key+".install", string(manifest), nil); err != nil {
 			return err
 		}
 		s = x.Store.Read()
 	}
-	start, err := Prepare(s, c.workflow, c.parameters, x.caller())
+	start, err := Prepare(s, c.workflow, c.parameters, callerOf(x.run))
 	if err != nil {
 		return err
 	}

@@ -32,11 +32,13 @@ type Agents interface {
 	Verify(ctx context.Context, machineID string) error
 }
 
-// Actor makes changes through the API on behalf of a caller. Calls are idempotent by request id.
+// Actor makes changes through the API on behalf of a caller. Calls are idempotent by request id. They fail with kind Conflict or
+// Stale if an object does not have the version in seen, which may be nil.
 type Actor interface {
-	Scale(ctx context.Context, who *provisionrv1.Caller, requestID, pool string, size uint32) error
+	Previewer
+	Scale(ctx context.Context, who *provisionrv1.Caller, requestID, pool string, size uint32, seen Versions) error
 	// Apply returns the generation of each of the manifest's pools.
-	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string) (generations map[string]uint64, err error)
+	Apply(ctx context.Context, who *provisionrv1.Caller, requestID, manifest string, seen Versions) (map[string]uint64, error)
 	Remove(ctx context.Context, who *provisionrv1.Caller, requestID, machine string) error
 }
 

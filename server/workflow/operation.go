@@ -48,6 +48,8 @@ type outcome struct {
 	files []*provisionrv1.CollectedFile
 	// last is set by findLast: the ids of the machines that go last.
 	last map[string]bool
+	// review is set by watchPlan, and by a step that did nothing because it differs from what was approved.
+	review *review
 }
 
 // outcomeOf returns a failure, or a success if err is nil.

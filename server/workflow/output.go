@@ -15,6 +15,9 @@ var usesOutput = regexp.MustCompile(`\{\{([^}]*[\s(|])?output\b`)
 // output resolves STEP to the output of a finished step, and STEP.KEY to the value in its last line of the form KEY=VALUE.
 func (r *renderer) output(reference string) (string, error) {
 	name, key, keyed := strings.Cut(reference, ".")
+	if imagined(r.run, name) {
+		return placeholder(reference), nil
+	}
 	i := slices.IndexFunc(r.run.GetSteps(), func(s *provisionrv1.StepRun) bool { return s.GetName() == name && s.GetEnded() != nil })
 	if i < 0 {
 		return "", fmt.Errorf("step %s has not run yet", name)

@@ -247,6 +247,9 @@ func (p *planner) advanceStep() {
 
 // advanceOperation plans a step that consists of one operation.
 func (p *planner) advanceOperation() {
+	if gate := p.step.GetGate(); gate != nil && !p.approved(gate.GetApproval(), approvalTimeout) {
+		return
+	}
 	a, err := p.stepAction()
 	if err != nil {
 		p.failStep(err.Error())
@@ -264,6 +267,8 @@ func (p *planner) advanceOperation() {
 		if out.problem != p.step.GetReason() {
 			p.editStep().Reason = out.problem
 		}
+	case out.review != nil:
+		p.askAgain(out.review)
 	case out.unknown:
 		p.loseStep(out.problem)
 	case out.problem != "":

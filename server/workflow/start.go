@@ -29,5 +29,8 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 	if err := checkApprovers(s, run); err != nil {
 		return nil, err
 	}
+	if err := checkPlanSize(s, run); err != nil {
+		return nil, err
+	}
 	return &raftlogv1.StartRun{Run: run, Generation: w.GetMetadata().GetGeneration()}, nil
 }

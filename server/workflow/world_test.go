@@ -249,13 +249,24 @@ func (w *world) contains(got, want string) {
 // actor commits what the API would.
 type actor struct{ w *world }
 
-func (a actor) Scale(_ context.Context, who *provisionrv1.Caller, _, pool string, size uint32) error {
+func (a actor) Scale(_ context.Context, who *provisionrv1.Caller, _, pool string, size uint32, _ Versions) error {
 	return a.w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: pool, Size: size}}})
 }
 
-func (a actor) Apply(_ context.Context, who *provisionrv1.Caller, _, manifest string) (map[string]uint64, error) {
-	err := a.w.apply(who, manifest)
+func (a actor) Apply(_ context.Context, who *provisionrv1.Caller, _, manifest string, _ Versions) (map[string]uint64, error) {
+	err := a.w.apply(who, strings.TrimPrefix(manifest, "apiVersion: provisionr/v1\n"))
 	return map[string]uint64{"web": a.w.Read().Pool("web").GetMetadata().GetGeneration()}, err
+}
+
+// Preview compares one object with the state, or with what the previous step applied.
+func (a actor) Preview(_ context.Context, _ *provisionrv1.Caller, p Proposal) (*Preview, error) {
+	name := NameOf(p.Objects[0])
+	before := a.w.Read().Object(name.Kind, name.Name)
+	if len(p.Earlier) > 0 {
+		before = p.Earlier[0]
+	}
+	change := &provisionrv1.Change{Kind: name.Kind, Name: name.Name, Fields: spec.Diff(before, p.Objects[0])}
+	return &Preview{Changes: []*provisionrv1.Change{change}, Applied: p.Objects}, nil
 }
 
 func (a actor) Remove(_ context.Context, who *provisionrv1.Caller, _, id string) error {

@@ -9,9 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runplan"
 )
 
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
@@ -19,7 +19,7 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	if !approve {
 		use, done, short = "reject RUN --message WHY", "rejected", "Reject a run that is waiting, which ends it"
 	}
-	var comment string
+	var comment, reviewed string
 	var yes bool
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
@@ -28,14 +28,17 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			asked := openGate(r).GetShown()
+			gate := openGate(r)
+			asked := gate.GetShown()
 			if len(asked) == 0 {
 				return errs.New(errs.Conflict, "run %s is not waiting for approval: its state is %s", args[0], r.GetState()).
 					WithHint("`provisionr workflow show %s` lists who has answered", args[0])
 			}
-			for _, line := range asked {
-				fmt.Fprintln(o.Streams.Out, render.Clean(line))
+			if reviewed != "" && reviewed != runplan.Shown(gate) {
+				return errs.New(errs.Conflict, "cannot approve run %s: its plan does not have the fingerprint %s", args[0], reviewed).
+					WithHint("review it again with `provisionr workflow show %s`", args[0])
 			}
+			printGate(o.Streams.Out, gate)
 			if approve {
 				if err := session.Confirm(ctx, o.Streams, yes, "approve this?"); err != nil {
 					return err
@@ -52,6 +55,7 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
 	if approve {
 		cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+		cmd.Flags().StringVar(&reviewed, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")
 	}
 	return cmd
 }

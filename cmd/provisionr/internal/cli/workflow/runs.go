@@ -43,7 +43,7 @@ func newWorkflowRuns(o *session.Options) *cobra.Command {
 func newWorkflowShow(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
-		Use: "show RUN", Short: "Show a run's progress and approvals", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
+		Use: "show RUN", Short: "Show a run's progress, approvals and plan", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
 			if err != nil {
@@ -51,6 +51,7 @@ func newWorkflowShow(o *session.Options) *cobra.Command {
 			}
 			return f.Message(o.Streams.Out, r, func() {
 				io.WriteString(o.Streams.Out, strings.Join(renderRun(r, render.Colours(o.Streams.Out)), "\n")+"\n")
+				printLastPlan(o.Streams.Out, r)
 			})
 		}),
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
 )
 
 func newWorkflowRun(o *session.Options) *cobra.Command {
@@ -21,6 +22,7 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 		key        string
 		dry        bool
 		f          followFlags
+		output     render.Output
 	)
 	cmd := &cobra.Command{
 		Use: "run NAME [-p PARAMETER=VALUE]...", Short: "Start a workflow, and follow it",
@@ -30,6 +32,10 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
   provisionr workflow run patch --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			if output.Format != "text" && !dry {
+				return errs.New(errs.Invalid, "cannot print a run as %s while following it", output.Format).
+					WithHint("-o goes with --dry-run; for a run, use `provisionr workflow show RUN -o %s`", output.Format)
+			}
 			// With a key, the client's retry after a lost response cannot start a second run.
 			req := &provisionrv1.RunWorkflowRequest{Name: args[0], Key: cmp.Or(key, session.RequestID()), DryRun: dry}
 			if err := parameters.fill(ctx, c, o.Streams, req); err != nil {
@@ -42,10 +48,12 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 				return err
 			}
 			if dry {
-				for _, line := range r.GetSteps() {
-					fmt.Fprintln(o.Streams.Out, render.Clean(line))
-				}
-				return nil
+				return output.Message(o.Streams.Out, r, func() {
+					for _, line := range r.GetSteps() {
+						planText{w: o.Streams.Out}.prose(render.Plain, line)
+					}
+					printPlan(o.Streams.Out, r.GetPlan())
+				})
 			}
 			name := r.GetRun().GetMetadata().GetName()
 			if key != "" && !r.GetStarted() {
@@ -60,7 +68,8 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 	flags := cmd.Flags()
 	parameters.register(cmd)
 	flags.StringVar(&key, "key", "", "idempotency key: if a run with this key exists, follow it instead")
-	flags.BoolVar(&dry, "dry-run", false, "show the steps and the machines of each wave without starting a run")
+	flags.BoolVar(&dry, "dry-run", false, "show exactly what would run, where and as whom, without starting a run")
+	output.Register(cmd, "text", "json", "yaml")
 	flags.BoolVar(&f.detach, "detach", false, "do not wait for the end")
 	flags.BoolVar(&f.lines, "follow", false, "print whole lines, for logs and scripts, also on a terminal")
 	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run if this command is interrupted")

@@ -1,0 +1,130 @@
+package workflow
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/runplan"
+)
+
+// planWidth is the column at which a plan's prose is wrapped. Commands and scripts are neither wrapped nor cut.
+const planWidth = 80
+
+// planText prints the plan of a run. Every line of a user's text begins with "|", so that none can pose as a part of the plan.
+type planText struct {
+	w      io.Writer
+	indent string
+}
+
+// printPlan prints a plan, with its losses first.
+func printPlan(w io.Writer, plan []*provisionrv1.StepPlan) {
+	p := planText{w: w}
+	for _, loss := range runplan.Losses(plan) {
+		p.prose(render.Red, "! "+loss)
+	}
+	p.steps(plan)
+}
+
+// printGate prints an approval request: its plan if the caller may see one, and otherwise its summary.
+func printGate(w io.Writer, gate *provisionrv1.Gate) {
+	if len(gate.GetPlan()) == 0 {
+		fmt.Fprintln(w, runplan.Visible(strings.Join(gate.GetShown(), "\n")))
+		return
+	}
+	planText{w: w}.prose(render.Plain, gate.GetShown()[0])
+	printPlan(w, gate.GetPlan())
+	fmt.Fprintln(w, "\n"+runplan.Line(gate.GetPlan()))
+}
+
+// printLastPlan prints the plan that a run asks about, or the last one that it asked about.
+func printLastPlan(w io.Writer, r *provisionrv1.WorkflowRun) {
+	for _, s := range slices.Backward(r.GetSteps()) {
+		if plan := s.GetGate().GetPlan(); len(plan) > 0 {
+			if s.GetGate() == openGate(r) {
+				fmt.Fprintln(w, "\nwhat the run will do if it is approved:")
+			} else {
+				fmt.Fprintf(w, "\nwhat approvers were shown at step %s:\n", s.GetName())
+			}
+			printPlan(w, plan)
+			return
+		}
+	}
+}
+
+func (p planText) nested() planText { return planText{p.w, p.indent + "  "} }
+
+func (p planText) steps(plan []*provisionrv1.StepPlan) {
+	for _, s := range plan {
+		fmt.Fprintln(p.w)
+		heading := "step " + s.GetName()
+		if s.GetUser() != "" {
+			heading += ", as " + s.GetUser()
+		}
+		p.prose(render.Plain, heading)
+		p.nested().step(s)
+	}
+}
+
+func (p planText) step(s *provisionrv1.StepPlan) {
+	for _, line := range runplan.Waves(s) {
+		p.prose(render.Plain, line)
+	}
+	for _, note := range s.GetNotes() {
+		p.prose(render.Yellow, "note: "+note)
+	}
+	if len(s.GetChanges()) > 0 {
+		var changes strings.Builder
+		preview.Text{Full: true}.Changes(&changes, s.GetChanges())
+		for line := range strings.Lines(changes.String()) {
+			fmt.Fprint(p.w, p.indent, line)
+		}
+	}
+	for _, a := range s.GetActions() {
+		p.action("", a)
+	}
+	for _, a := range s.GetUndo() {
+		p.action("undo: ", a)
+	}
+	p.steps(s.GetSteps())
+}
+
+func (p planText) action(prefix string, a *provisionrv1.PlannedAction) {
+	heading := prefix + a.GetKind()
+	if len(a.GetMachines()) > 0 {
+		heading += " on " + strings.Join(a.GetMachines(), ", ")
+	}
+	if a.GetSettings() != "" {
+		heading += " (" + a.GetSettings() + ")"
+	}
+	p.prose(render.Plain, heading)
+	for line := range strings.SplitSeq(strings.TrimSuffix(a.GetText(), "\n"), "\n") {
+		fmt.Fprintf(p.w, "%s  | %s\n", p.indent, linediff.Visible(line))
+	}
+	for _, variable := range a.GetEnvironment() {
+		fmt.Fprintf(p.w, "%s  with %s\n", p.indent, linediff.Visible(variable))
+	}
+}
+
+// prose prints a text in lines of whole words, of which all but the first are indented further.
+func (p planText) prose(style render.Style, text string) {
+	line := p.indent
+	for i, word := range strings.Fields(runplan.Visible(text)) {
+		switch {
+		case i == 0:
+			line += word
+		case len(line)+1+len(word) > planWidth:
+			fmt.Fprintln(p.w, style.Paint(line, render.Colours(p.w)))
+			line = p.indent + "    " + word
+		default:
+			line += " " + word
+		}
+	}
+	fmt.Fprintln(p.w, style.Paint(line, render.Colours(p.w)))
+}

@@ -1,0 +1,38 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestPlanLeadsWithLossesAndHidesNothing(t *testing.T) {
+	var out strings.Builder
+	printPlan(&out, []*provisionrv1.StepPlan{{
+		Name: "purge", User: "root", Waves: []*provisionrv1.PlannedWave{{Machines: []string{"db-1"}}},
+		Actions: []*provisionrv1.PlannedAction{{Kind: "script", Text: "rm x\recho ok\n\x1b[2Kls\u202e\n", Environment: []string{"PARAM_a=1\n2"}}},
+		Steps: []*provisionrv1.StepPlan{{
+			Name: "shrink", Changes: []*provisionrv1.Change{{Action: "update", Kind: "Pool", Name: "db", Losses: []string{"db-2 is deleted"}}},
+		}},
+	}})
+	const want = `! step shrink: pool db: db-2 is deleted
+
+step purge, as root
+  machines: db-1
+  script
+    | rm x\recho ok
+    | \x1b[2Kls\u202e
+    with PARAM_a=1\n2
+
+  step shrink
+    ! pool db: db-2 is deleted
+    ~ pool db: update
+    plan: 0 to create, 1 to change, 0 as they are
+`
+	if diff := cmp.Diff(want, out.String()); diff != "" {
+		t.Error(diff)
+	}
+}

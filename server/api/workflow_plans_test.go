@@ -1,0 +1,55 @@
+package api
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+func TestDryRunPlansEachStepAfterTheEarlierOnes(t *testing.T) {
+	c := newCluster(t)
+	c.user("ops", operator)
+	c.commit(pool("web", 1))
+	ops := c.web(c.cert(pki.User, "ops"))
+	c.request(ops, http.MethodPost, "/v1/apply", `{"objects": [{"workflow": {"metadata": {"name": "surge"}, "spec": {"steps": [
+		{"name": "up", "scale": {"pool": "web", "size": "3"}}, {"name": "down", "scale": {"pool": "web", "size": "1"}}]}}}]}`)
+	_, data := c.request(ops, http.MethodPost, "/v1/workflows/surge:run", `{"dryRun": true}`)
+	answer := &provisionrv1.RunWorkflowResponse{}
+	c.decode(data, answer)
+	if len(answer.GetPlan()) != 2 || len(answer.GetPlan()[1].GetChanges()) != 1 {
+		t.Fatalf("got %s, want two steps with a change each", data)
+	}
+	down := answer.GetPlan()[1]
+	if fields := down.GetChanges()[0].GetFields(); len(fields) != 1 || fields[0].GetBefore() != "3" || fields[0].GetAfter() != "1" {
+		t.Errorf("got %v, want the size to go from 3 to 1", fields)
+	}
+	if got, want := down.GetUser(), "user ops, with the role operator"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestViewersDoNotSeePlans(t *testing.T) {
+	c := newCluster(t)
+	c.user("ops", operator)
+	c.user("other", operator)
+	c.user("reader", provisionrv1.Role_ROLE_VIEWER)
+	c.commit(pool("web", 0))
+	ops := c.web(c.cert(pki.User, "ops"))
+	c.request(ops, http.MethodPost, "/v1/apply", patching)
+	c.request(ops, http.MethodPost, "/v1/workflows/patch:run", "{}")
+	step := &provisionrv1.StepRun{Gate: &provisionrv1.Gate{Plan: []*provisionrv1.StepPlan{{Summary: "confidential"}}}}
+	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: &raftlogv1.AdvanceRun{Run: "patch-1", Revision: 1, Begins: true, Step: step}}})
+	for _, test := range []struct {
+		user, path string
+		sees       bool
+	}{{"reader", "/patch-1", false}, {"other", "", false}, {"other", "/patch-1", true}} {
+		code, data := c.request(c.web(c.cert(pki.User, test.user)), http.MethodGet, "/v1/workflow-runs"+test.path, "")
+		if code != http.StatusOK || strings.Contains(string(data), "confidential") != test.sees {
+			t.Errorf("%+v got %d: %s", test, code, data)
+		}
+	}
+}

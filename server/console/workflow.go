@@ -1,0 +1,70 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// recentRuns bounds the runs on a workflow's page.
+const recentRuns = 10
+
+// workflowView is the definition of a workflow.
+type workflowView struct {
+	Workflow *provisionrv1.Workflow
+	Role     string
+	Steps    []definedStep
+	Triggers []definedTrigger
+	Runs     []*provisionrv1.WorkflowRun
+	Manifest string
+}
+
+// definedStep is a step as the manifest writes it.
+type definedStep struct{ Name, Text string }
+
+type definedTrigger struct {
+	*provisionrv1.WorkflowTrigger
+	Next []firing
+}
+
+func workflowLink(name string) link { return link{Text: name, URL: "/workflows/" + name} }
+
+func workflowPage(ctx context.Context, r *request) (*page, error) {
+	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
+	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: r.name(), Limit: recentRuns, Consistency: local})
+	if err := cmp.Or(errWorkflow, errRuns); err != nil {
+		return nil, err
+	}
+	manifest, err := spec.Manifest(state.ObjectOf(w))
+	if err != nil {
+		return nil, err
+	}
+	v := workflowView{Workflow: w, Role: state.RoleName(state.RoleOf(w.GetSpec().GetRole())), Runs: runs.GetRuns(), Manifest: string(manifest)}
+	for _, step := range w.GetSpec().GetSteps() {
+		unnamed := state.ShallowCopy(step)
+		unnamed.Name = ""
+		text, err := spec.Marshal(unnamed)
+		if err != nil {
+			return nil, err
+		}
+		v.Steps = append(v.Steps, definedStep{step.GetName(), strings.TrimSuffix(string(text), "\n")})
+	}
+	for _, trigger := range w.GetSpec().GetTriggers() {
+		alone := state.ShallowCopy(w)
+		alone.Spec = &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{trigger}}
+		v.Triggers = append(v.Triggers, definedTrigger{trigger, head(nextFirings(alone, time.Now()), 3)})
+	}
+	p := &page{
+		view: "workflow", Title: nameOf(w), Subtitle: w.GetSpec().GetDescription(), Parents: workflowParents(),
+		Command: command("get workflow", nameOf(w), "-o", "manifest"), Refresh: onEvents(""), Data: v,
+	}
+	if r.mayOperate(w.GetSpec().GetRole()) {
+		p.Actions = []link{{Text: "Start", URL: "/workflows/" + nameOf(w) + "/start", Primary: true}}
+	}
+	return p, nil
+}

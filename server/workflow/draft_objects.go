@@ -1,0 +1,197 @@
+package workflow
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/examples/workflows"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Previewer says what applying objects would do, as `provisionr plan` does.
+type Previewer interface {
+	Preview(ctx context.Context, who *provisionrv1.Caller, p Proposal) (*Preview, error)
+}
+
+// Proposal is what a step would apply.
+type Proposal struct {
+	// Earlier is what earlier steps will have applied by then: Applied of the last preview.
+	Earlier, Objects []*provisionrv1.Object
+	// Thorough also asks providers and machines for their forecasts, which takes time.
+	Thorough bool
+}
+
+// Preview is the effect of a proposal.
+type Preview struct {
+	Changes []*provisionrv1.Change
+	// Applied holds the earlier and the proposed objects as they will be afterwards, each once.
+	Applied []*provisionrv1.Object
+}
+
+// Versions holds the versions that objects must still have when they are written. An object that did not exist has nil.
+type Versions map[ObjectName]*provisionrv1.Version
+
+// ObjectName is a kind, as manifests spell it, and a name.
+type ObjectName struct{ Kind, Name string }
+
+// NameOf returns the kind and the name of an object.
+func NameOf(o *provisionrv1.Object) ObjectName { return ObjectName{spec.KindOf(o), spec.Name(o)} }
+
+// changesObjects reports whether a step can change the spec of a pool or of another object.
+func changesObjects(step *provisionrv1.WorkflowStep) bool {
+	removes := func(s *provisionrv1.MachineStep) bool { return s.GetAction() == "remove" }
+	return step.GetApply() != "" || step.GetScale() != nil || step.GetWorkflow() != nil || slices.ContainsFunc(step.GetMachines().GetSteps(), removes)
+}
+
+// actingUser names the caller in whose name the run changes objects, with the role that applies now.
+func (s *stepDraft) actingUser() string {
+	who := callerOf(s.run)
+	if user := s.drafter.snapshot.User(who.GetName()); user != nil && who.GetKind() == "user" {
+		who.Role = min(who.GetRole(), user.GetSpec().GetRole())
+	}
+	return fmt.Sprintf("%s %s, with the role %s", who.GetKind(), who.GetName(), state.RoleName(who.GetRole()))
+}
+
+func (s *stepDraft) apply(manifest string, known bool) {
+	s.out.User = s.actingUser()
+	if s.drafter.preview == nil {
+		return
+	}
+	objects, err := spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(manifest)}}, spec.Options{})
+	if err != nil {
+		s.unplanned(err)
+		return
+	}
+	s.propose(objects, known)
+}
+
+func (s *stepDraft) scale(to scalePool, known bool) {
+	s.out.User = s.actingUser()
+	if s.drafter.preview == nil {
+		return
+	}
+	pool := s.drafter.snapshot.Pool(to.pool)
+	if i := slices.IndexFunc(s.applied, func(o *provisionrv1.Object) bool { return NameOf(o) == ObjectName{"Pool", to.pool} }); i >= 0 {
+		pool = s.applied[i].GetPool()
+	}
+	if pool == nil {
+		s.unplanned(errs.New(errs.NotFound, "cannot find pool %q", to.pool))
+		return
+	}
+	s.propose([]*provisionrv1.Object{spec.Resized(pool, to.size)}, known)
+	if pool.GetSpec().GetScaling() == nil || len(s.out.Changes) == 0 {
+		return
+	}
+	// The plan of such a pool ignores the size.
+	s.note("the pool has %s now, and its automatic scaling continues from the new size", text.Count(int(pool.GetSpec().GetSize()), "machine"))
+	c := s.out.Changes[0]
+	c.Action = "update"
+	if fewer := int(pool.GetSpec().GetSize()) - int(to.size); fewer > 0 {
+		c.Losses = append(c.Losses, "the pool loses "+text.Count(fewer, "machine")+", with all disks that are not kept")
+	}
+}
+
+// propose drafts the effect of applying objects after the earlier steps. The step gets a fingerprint only if that effect is certain.
+func (s *stepDraft) propose(objects []*provisionrv1.Object, known bool) {
+	for _, o := range objects {
+		name := NameOf(o)
+		s.seen[name] = spec.Metadata(s.drafter.snapshot.Object(name.Kind, name.Name)).GetVersion()
+	}
+	preview, err := s.drafter.preview(Proposal{Earlier: s.applied, Objects: objects})
+	if err != nil {
+		s.unplanned(err)
+		return
+	}
+	if len(s.applied) > 0 {
+		s.note("its changes are those that remain after the earlier steps")
+	}
+	s.out.Changes, s.applied = preview.Changes, preview.Applied
+	if s.unsure = s.unsure || !known; s.unsure {
+		s.note("its changes depend on what is not known yet; the run asks again if somebody else changes one of its pools")
+		return
+	}
+	s.out.Fingerprint = runplan.Hash(&provisionrv1.StepPlan{Changes: runplan.Edits(preview.Changes)})
+}
+
+func (s *stepDraft) unplanned(err error) {
+	if transient(err) {
+		s.err = err
+	}
+	s.unsure = true
+	s.note("its changes cannot be planned yet, and it fails if that remains so: %v", err)
+}
+
+// child drafts the steps of a called workflow. If its parameters are not known, they are shown as written.
+func (s *stepDraft) child(name string, given map[string]string, known bool) {
+	s.out.User = s.actingUser()
+	w := s.callable(name)
+	s.seen[ObjectName{"Workflow", name}] = w.GetMetadata().GetVersion()
+	s.out.Fingerprint = runplan.Hash(&provisionrv1.WorkflowSpec{
+		Parameters: w.GetSpec().GetParameters(), Steps: w.GetSpec().GetSteps(), Role: w.GetSpec().GetRole(),
+	})
+	switch {
+	case w == nil:
+		s.note("there is no workflow %s now", name)
+		return
+	case s.depth >= maxNesting:
+		s.note("it will fail: workflows nest at most %d deep", maxNesting)
+		return
+	}
+	run := &provisionrv1.WorkflowRun{Workflow: name, Spec: w.GetSpec(), Starter: callerOf(s.run)}
+	known = known && s.prepareChild(run, given)
+	for i, step := range w.GetSpec().GetSteps() {
+		if s.err != nil {
+			return
+		}
+		if known {
+			s.out.Steps = append(s.out.Steps, s.drafter.step(run, i, s.depth+1))
+			continue
+		}
+		inner := s.begin(run, i, s.depth+1)
+		inner.out.Actions = []*provisionrv1.PlannedAction{inner.asWritten("step", step)}
+		s.unsure = s.unsure || changesObjects(step)
+		if step.GetWorkflow() != nil {
+			inner.child(step.GetWorkflow().GetName(), nil, false)
+		}
+		s.out.Steps = append(s.out.Steps, inner.finish())
+	}
+}
+
+// prepareChild completes the parameters and selects the machines of a called workflow, as its start would now.
+func (s *stepDraft) prepareChild(run *provisionrv1.WorkflowRun, given map[string]string) bool {
+	var err error
+	if run.Parameters, err = completeParameters(s.drafter.snapshot, run.GetSpec().GetParameters(), given); err == nil {
+		err = (&planner{view: s.view, run: run}).pinMachines()
+	}
+	if err != nil {
+		s.note("it could not start now: %v", err)
+		return false
+	}
+	s.note("its machines are selected when it begins; those shown would be selected now")
+	return true
+}
+
+// callable returns the workflow that a step would call: as an earlier step applies it, as installed, or as built in.
+func (s *stepDraft) callable(name string) *provisionrv1.Workflow {
+	if i := slices.IndexFunc(s.applied, func(o *provisionrv1.Object) bool { return NameOf(o) == ObjectName{"Workflow", name} }); i >= 0 {
+		return s.applied[i].GetWorkflow()
+	}
+	if w := s.drafter.snapshot.Workflow(name); w != nil {
+		return w
+	}
+	manifest, err := workflows.Read(name)
+	if err != nil {
+		return nil
+	}
+	objects, err := spec.Parse(name, manifest)
+	if err != nil {
+		return nil
+	}
+	return objects[0].GetWorkflow()
+}

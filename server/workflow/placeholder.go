@@ -1,0 +1,82 @@
+package workflow
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// What a plan shows in place of values that do not exist yet.
+const (
+	unknownOutput  = "<output of "
+	unknownRun     = "<name of the run>"
+	unknownMachine = "<name of the machine>"
+)
+
+var (
+	// plainOutput matches an action that only prints an output, and namedOutput any call with a literal name.
+	plainOutput = regexp.MustCompile(`\{\{-?\s*output\s+"[^"]*"\s*(\|\s*quote\s*)?-?\}\}`)
+	namedOutput = regexp.MustCompile(`\boutput\s+"([^".]*)[^"]*"`)
+)
+
+func placeholder(reference string) string { return unknownOutput + reference + ">" }
+
+func hasPlaceholder(text string) bool {
+	return strings.Contains(text, unknownOutput) || strings.Contains(text, unknownRun)
+}
+
+// imagine returns a copy of a run in which all but the first steps are pending. The output of a pending step is a placeholder.
+func imagine(run *provisionrv1.WorkflowRun, first int) *provisionrv1.WorkflowRun {
+	run = state.ShallowCopy(run)
+	run.Steps = slices.Clone(run.GetSteps()[:first])
+	for i, s := range run.GetSpec().GetSteps()[first:] {
+		run.Steps = append(run.Steps, &provisionrv1.StepRun{
+			Step: uint32(first + i), Name: s.GetName(), State: runstate.Pending, Output: placeholder(s.GetName()),
+		})
+	}
+	if run.GetStarted() == nil {
+		run.Metadata = &provisionrv1.Metadata{Name: unknownRun}
+	}
+	return run
+}
+
+// imagined reports whether a step of a run is pending, which only imagine makes it.
+func imagined(run *provisionrv1.WorkflowRun, step string) bool {
+	return slices.ContainsFunc(run.GetSteps(), func(s *provisionrv1.StepRun) bool {
+		return s.GetName() == step && s.GetState() == runstate.Pending
+	})
+}
+
+// computesUnknown reports whether a template may do more with a placeholder than print it. Its result would then look known, and be
+// wrong: a comparison with a placeholder takes some branch, but not necessarily the one that will run.
+func (p *planner) computesUnknown(template string) bool {
+	if state.CurrentStep(p.run).GetState() != runstate.Pending {
+		return false
+	}
+	rest := namedOutput.ReplaceAllStringFunc(plainOutput.ReplaceAllString(template, ""), func(call string) string {
+		if imagined(p.run, namedOutput.FindStringSubmatch(call)[1]) {
+			return call
+		}
+		return `""`
+	})
+	return usesOutput.MatchString(rest)
+}
+
+// anyText reports whether a string anywhere in a message has a property.
+func anyText(m proto.Message, has func(string) bool) (found bool) {
+	_ = protorange.Range(m.ProtoReflect(), func(v protopath.Values) error { // The function does not fail.
+		if text, ok := v.Index(-1).Value.Interface().(string); ok && has(text) {
+			found = true
+		}
+		return nil
+	})
+	return found
+}
