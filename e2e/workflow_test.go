@@ -61,6 +61,7 @@ func TestWorkflows(t *testing.T) {
 		{"support-bundle", (*dev).supportBundle},
 		{"reviewed plan", (*dev).reviewedPlan},
 		{"rolling-restart", (*dev).rollingRestart},
+		{"values", (*dev).valuesStayValues},
 		{"renew-secret", (*dev).renewSecret},
 		{"security-updates", (*dev).securityUpdates},
 		{"retire-machine", (*dev).retireMachine},

@@ -14,4 +14,9 @@ spec:
         pool: "{{ .Params.pool }}"
         waves: ["1"]
         steps:
-          - run: [systemctl, restart, "{{ .Params.service }}"]
+          # systemctl expands patterns itself, and succeeds if one matches nothing.
+          - script: |
+              case $PARAM_service in
+                "" | -* | *[!A-Za-z0-9:_.@\\-]*) echo "the parameter service must be the name of one unit" >&2; exit 1 ;;
+              esac
+          - run: [systemctl, restart, --, "{{ .Params.service }}"]

@@ -65,17 +65,20 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 
 func (f *flow) text(path, text string) {
 	f.keepSecrets(path, text)
-	err := f.left.templates.CheckText(text, f.data, func(reference string) (string, error) {
-		step, _, _ := strings.Cut(reference, ".")
-		if !f.before[step] {
-			return "", errs.New(errs.Invalid, "there is no step %s before this one", step)
-		}
-		return "1", nil
-	})
-	var fault *tmpl.Error
-	if errors.As(err, &fault) && !f.overBudget(path) {
-		f.complain(path, "for example {{ .Params.pool }} or {{ output \"step\" }}", "%s", fault.Message)
+	err := f.left.templates.CheckText(text, f.data, f.output)
+	if fault, ok := errors.AsType[*tmpl.Error](err); ok && !f.overBudget(path) {
+		f.complain(path, templateHint, "%s", fault.Message)
 	}
+}
+
+const templateHint = `for example {{ .Params.pool }} or {{ output "step" }}`
+
+// output returns a placeholder for the output of an earlier step.
+func (f *flow) output(reference string) (string, error) {
+	if step, _, _ := strings.Cut(reference, "."); !f.before[step] {
+		return "", errs.New(errs.Invalid, "there is no step %s before this one", step)
+	}
+	return "1", nil
 }
 
 func (f *flow) texts(path string, texts []string) {
@@ -98,7 +101,7 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 		"scale": s.GetScale() != nil, "apply": s.GetApply() != "", "workflow": s.GetWorkflow() != nil, "rundeck": s.GetRundeck() != nil,
 	})
 	for field, text := range map[string]string{
-		"if": s.GetIf(), "tell": s.GetTell(), "apply": s.GetApply(), "scale.pool": s.GetScale().GetPool(), "scale.size": s.GetScale().GetSize(),
+		"if": s.GetIf(), "tell": s.GetTell(), "scale.pool": s.GetScale().GetPool(), "scale.size": s.GetScale().GetSize(),
 		"call.url": s.GetCall().GetUrl(), "call.body": s.GetCall().GetBody(), "approve.message": s.GetApprove().GetMessage(),
 	} {
 		f.text(join(path, field), text)
@@ -114,6 +117,9 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 				f.complain(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", show(address))
 			}
 		}
+	}
+	if s.GetApply() != "" {
+		f.manifest(join(path, "apply"), s.GetApply())
 	}
 	if s.GetWait() != nil {
 		f.wait(join(path, "wait"), s.GetWait(), false)

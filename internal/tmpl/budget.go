@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"text/template"
 )
 
 // The limits of one rendering.
@@ -64,6 +65,9 @@ type rendering struct {
 	// members is Data.Members. listed is set once it was called.
 	members func(pool string) []Member
 	listed  bool
+	// delimiter begins an action; empty for {{. prepare may change the parsed template.
+	delimiter string
+	prepare   func(*template.Template)
 }
 
 func (s *Budget) start(values map[string]string) *rendering {

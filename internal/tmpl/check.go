@@ -35,18 +35,29 @@ func (s *Budget) checkOne(text string, data Data) error {
 }
 
 // CheckText is Check for a workflow's template, whose parameters and outputs are placeholders.
-func (s *Budget) CheckText(text string, dot Run, output func(step string) (string, error)) error {
+func (s *Budget) CheckText(text string, dot Run, output Outputs) error {
+	_, err := checkRun(s.Text, text, dot, output)
+	return err
+}
+
+// CheckManifest is CheckText for ManifestPieces. It returns no pieces if the template cannot be rendered with placeholders.
+func (s *Budget) CheckManifest(text string, dot Run, output Outputs) ([]Piece, error) {
+	return checkRun(s.ManifestPieces, text, dot, output)
+}
+
+func checkRun[T any](render func(string, Run, Outputs) (T, error), text string, dot Run, output Outputs) (T, error) {
 	var unknown error
-	_, err := s.Text(text, dot, func(step string) (string, error) {
+	result, err := render(text, dot, func(step string) (string, error) {
 		value, err := output(step)
 		unknown = err
 		return value, err
 	})
 	guessed := strings.Contains(text, "output") || strings.Contains(text, ".Params") || strings.Contains(text, ".Machine")
-	if err != nil && unknown == nil && guessed && Newer(text) && !certain(err) {
-		return nil
+	// A manifest with other programs' actions does not parse as a whole, so Newer cannot tell.
+	if err != nil && unknown == nil && guessed && (Newer(text) || !parses(text)) && !certain(err) {
+		return result, nil
 	}
-	return err
+	return result, err
 }
 
 // certain reports whether an error would occur with any value in the place of a placeholder.

@@ -14,7 +14,7 @@
 //	upper S, lower S      S in upper or lower case
 //	secret "NAME"         the value of the secret; the name must be a literal, so that references are known before rendering
 //	members "POOL"        the slots of another pool, like .Pool.Members; the name must be a literal
-//	quote S               S in double quotes with Go escapes, which JSON, YAML and most configuration files understand
+//	quote S               S in double quotes, with the escapes that Go, JSON and YAML have in common
 //
 // They can also use the functions in library.go, which have Helm's names and order of arguments. docs/templates.md describes them.
 package tmpl

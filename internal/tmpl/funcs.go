@@ -44,7 +44,7 @@ func (b *rendering) funcs() template.FuncMap {
 		"join":   b.join,
 		"upper":  one(strings.ToUpper),
 		"lower":  one(strings.ToLower),
-		"quote":  one(strconv.Quote),
+		"quote":  b.quote,
 		"printf": b.printf, secretFunc: b.reveal, membersFunc: b.listMembers,
 		"print": many(fmt.Sprint), "println": many(fmt.Sprintln),
 		"html": many(template.HTMLEscaper), "js": many(template.JSEscaper), "urlquery": many(template.URLQueryEscaper),

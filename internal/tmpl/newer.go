@@ -21,6 +21,8 @@ func Newer(text string) bool {
 	})
 }
 
+func parses(text string) bool { return hasWord(text, func(parse.Node) bool { return true }) }
+
 // ReadsZone reports whether a template may read .Machine.Zone, in whatever branch.
 func ReadsZone(text string) bool {
 	return strings.Contains(text, ".Zone") && hasWord(text, func(word parse.Node) bool { return selects(word, "Zone") })

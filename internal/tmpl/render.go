@@ -53,21 +53,30 @@ func (s *Budget) startFor(data Data) *rendering {
 	return b
 }
 
-// Text renders a workflow's template, without secrets. output returns an earlier step's output.
-func (s *Budget) Text(text string, dot Run, output func(step string) (string, error)) (string, error) {
+// Text renders a workflow's template, without secrets.
+func (s *Budget) Text(text string, dot Run, output Outputs) (string, error) {
 	if !strings.Contains(text, "{{") {
 		return text, nil
 	}
+	b, funcs := s.startRun(dot, output)
+	out, err := b.render(text, dot, funcs)
+	return string(out), err
+}
+
+// outputFunc is the name of the function that gives the output of an earlier step.
+const outputFunc = "output"
+
+// startRun begins the rendering of a workflow's template, and returns the functions that only those have.
+func (s *Budget) startRun(dot Run, output Outputs) (*rendering, template.FuncMap) {
 	b := s.start(nil)
 	b.longest = longestIn(dot.Params)
-	out, err := b.render(text, dot, template.FuncMap{"output": func(step string) (string, error) {
+	return b, template.FuncMap{outputFunc: func(step string) (string, error) {
 		value, err := output(step)
 		if err != nil {
 			return "", err
 		}
 		return value, b.spend(len(value))
-	}})
-	return string(out), err
+	}}
 }
 
 // tooManyVariables guards the parser, which searches the declared variables at every use of one.
@@ -79,7 +88,7 @@ func (b *rendering) parse(text string, more template.FuncMap) (*template.Templat
 	if tooManyVariables(text) {
 		return nil, errVariables
 	}
-	return template.New(name).Option("missingkey=error").Funcs(b.funcs()).Funcs(more).Parse(text)
+	return template.New(name).Delims(b.delimiter, "").Option("missingkey=error").Funcs(b.funcs()).Funcs(more).Parse(text)
 }
 
 func (b *rendering) render(text string, dot any, more template.FuncMap) ([]byte, error) {
@@ -96,6 +105,9 @@ func (b *rendering) render(text string, dot any, more template.FuncMap) ([]byte,
 		}
 	}
 	allowMissing(t)
+	if b.prepare != nil {
+		b.prepare(t)
+	}
 	b.meter(t)
 	t.Funcs(template.FuncMap{optionalFunc: optional, rangeFunc: b.beginLoop})
 	if err := t.Execute(b, dot); err != nil {

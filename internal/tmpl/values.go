@@ -144,6 +144,8 @@ func addSize(n int, value any, depth int) int {
 		n += len(v)
 	case json.Number:
 		n += len(v)
+	case encoded:
+		n += len(v)
 	case []int:
 		n += len(v) * element
 	case []string:

@@ -12,21 +12,29 @@ import (
 
 // toYAML writes a value as toJson would, but in block style and without a final newline.
 func toYAML(value any) (string, error) {
-	text, err := json.Marshal(value)
+	node, err := asNode(value)
 	if err != nil {
-		return "", err
-	}
-	if value, err = fromJSON(string(text)); err != nil {
 		return "", err
 	}
 	var out limited
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(yamlNode(value)); err != nil {
+	if err := encoder.Encode(node); err != nil {
 		return "", err
 	}
 	err = encoder.Close()
 	return strings.TrimSuffix(out.text.String(), "\n"), err
+}
+
+func asNode(value any) (*yaml.Node, error) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return nil, err
+	}
+	if value, err = fromJSON(string(text)); err != nil {
+		return nil, err
+	}
+	return yamlNode(value), nil
 }
 
 // limited stops the encoder early, because it indents every line of a text as deep as that is nested.

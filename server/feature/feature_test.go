@@ -28,6 +28,9 @@ func TestLevels(t *testing.T) {
 		{"pool", `rollout {windows {to: "24:00"}}`, 6, 0},
 		{"pool", `scaling {schedule {during {to: "24:00"}}}`, 6, 0},
 		{"workflow", `steps {tell: "{{ output \"a\" }}" machines {steps {script: "docker ps --format '{{json .}}'"}}}`, 5, 0},
+		{"workflow", `parameters {name: "a"} steps {apply: "{{ .Params.a }} {{ .Machine.Name }}"}`, 5, 0},
+		{"workflow", `steps {apply: "{{ .Vars.port }}"}`, 6, 0},
+		{"workflow", `steps {apply: "{{ $labels.instance }}"}`, 6, 0},
 		{"workflow", `steps {scale {size: "{{ add 1 2 }}"}}`, 6, 0},
 		{"workflow", `steps {machines {undo {wait {check {command: "{{ trim .Run }}"}}}}}`, 6, 0},
 	} {

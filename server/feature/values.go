@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -12,6 +13,9 @@ import (
 
 // valuesLevel is the level of the values in this file, which 0.2.0 refuses in fields that it has.
 const valuesLevel = 6
+
+// maxOperations bounds the rendering of one workflow's manifests.
+const maxOperations = 100_000
 
 // newForMachines reports whether a pool has such a value in a field that reaches its agents. A certificate's directory in restartOn
 // needs no rule, because the certificate has a level of its own.
@@ -48,13 +52,29 @@ func endsAtMidnight(spec *provisionrv1.PoolSpec) bool {
 
 // newInWorkflow reports whether a parameter, a schedule or a template of a workflow uses something new.
 func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
-	newType := func(p *provisionrv1.WorkflowParameter) bool { return p.GetType() == "boolean" || p.GetType() == "secret" }
+	newType := func(p *provisionrv1.WorkflowParameter) bool {
+		return p.GetType() == "boolean" || p.GetType() == "secret"
+	}
 	newSchedule := func(t *provisionrv1.WorkflowTrigger) bool { return schedule.Newer(t.GetSchedule()) }
 	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
 		return true
 	}
-	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
+	return leavesActions(spec) || slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
 		return slices.ContainsFunc(templatesOf(s), tmpl.Newer)
+	})
+}
+
+// leavesActions reports whether an apply step is valid only because actions are left for the pool. It repeats the check of 0.2.0, which
+// executed them all. That accepted .Machine.Name, so such a step needs no level, although a leader of 0.2.0 renders it as nothing.
+func leavesActions(spec *provisionrv1.WorkflowSpec) bool {
+	sample := tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}
+	for _, p := range spec.GetParameters() {
+		sample.Params[p.GetName()] = "1"
+	}
+	budget := tmpl.Budget{Operations: maxOperations}
+	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
+		_, err := budget.Text(s.GetApply(), sample, func(string) (string, error) { return "1", nil })
+		return err != nil && !errors.Is(err, tmpl.ErrBudget)
 	})
 }
 

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -45,9 +47,7 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	if c.body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	for name, value := range c.headers {
-		req.Header.Set(name, value)
-	}
+	maps.Copy(req.Header, requestHeaders(c.headers))
 	used := secrets{}
 	if c.secret != "" {
 		token, err := used.open(x, c.secret)
@@ -68,6 +68,15 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 		out.problem = joinReasons(fmt.Sprintf("%s answered %d", req.URL.Host, status), text.Clip(strings.TrimSpace(out.output), maxReason))
 	}
 	return out
+}
+
+// requestHeaders sets headers in a fixed order, so that of two names that differ only in case, the same one always counts.
+func requestHeaders(given map[string]string) http.Header {
+	headers := http.Header{}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		headers.Set(name, given[name])
+	}
+	return headers
 }
 
 func (x *executor) confirmLeader(ctx context.Context) error {

@@ -301,6 +301,7 @@ func (p *machinePlanner) advanceCommand() {
 		p.end(runstate.Failed, err.Error())
 		return
 	}
+	p.warnOfOptions(p.current().GetRun(), c.task.GetCommand())
 	var out outcome
 	if p.stop != "" {
 		out = p.requestAbort(p.attemptID(), c)

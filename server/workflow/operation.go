@@ -94,7 +94,7 @@ func (p *planner) stepAction() (action, error) {
 		a = notify(r.text(spec.GetTell()))
 	case spec.GetCall() != nil:
 		c := spec.GetCall()
-		a = httpCall{method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.text(c.GetBody()), headers: c.GetHeaders(), secret: c.GetSecret()}
+		a = httpCall{method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.body(c), headers: c.GetHeaders(), secret: c.GetSecret()}
 	case spec.GetScale() != nil:
 		value := strings.TrimSpace(r.text(spec.GetScale().GetSize()))
 		size, err := strconv.ParseUint(value, 10, 32)
@@ -103,7 +103,7 @@ func (p *planner) stepAction() (action, error) {
 		}
 		a = scalePool{pool: r.text(spec.GetScale().GetPool()), size: uint32(size)}
 	case spec.GetApply() != "":
-		a = applyManifest(r.text(spec.GetApply()))
+		a = applyManifest(r.manifest(spec.GetApply()))
 	case spec.GetWorkflow() != nil:
 		a = childRun{workflow: spec.GetWorkflow().GetName(), parameters: r.values(spec.GetWorkflow().GetParameters())}
 	case spec.GetRundeck() != nil:

@@ -1,12 +1,10 @@
 package workflow
 
 import (
-	"net/url"
-	"strings"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/tmpl"
+	"github.com/provisionr/provisionr/internal/tmpl/fill"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -34,12 +32,34 @@ func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
 }
 
 func (r *renderer) text(template string) string {
-	return r.render(template, func(s string) string { return s })
+	out, err := r.budget.Text(template, r.data(), r.output)
+	r.keep(template, err)
+	return out
 }
 
-// url escapes parameters and outputs so that they are safe in both the path and the query.
-func (r *renderer) url(template string) string {
-	return r.render(template, func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") })
+// url renders the URL of a call.
+func (r *renderer) url(template string) string { return r.fill(template, r.budget.Pieces, fill.URL) }
+
+// body renders the body of a call, for its content type.
+func (r *renderer) body(c *provisionrv1.HttpCall) string {
+	contentType := requestHeaders(c.GetHeaders()).Get("Content-Type")
+	return r.fill(c.GetBody(), r.budget.Pieces, func(pieces []tmpl.Piece) (string, error) { return fill.Body(pieces, contentType) })
+}
+
+// manifest renders the manifest of an apply step.
+func (r *renderer) manifest(template string) string {
+	return r.fill(template, r.budget.ManifestPieces, fill.Manifest)
+}
+
+func (r *renderer) fill(
+	template string, cut func(string, tmpl.Run, tmpl.Outputs) ([]tmpl.Piece, error), join func([]tmpl.Piece) (string, error),
+) (out string) {
+	pieces, err := cut(template, r.data(), r.output)
+	if err == nil {
+		out, err = join(pieces)
+	}
+	r.keep(template, err)
+	return out
 }
 
 func (r *renderer) list(templates []string) []string {
@@ -58,22 +78,22 @@ func (r *renderer) values(templates map[string]string) map[string]string {
 	return out
 }
 
-func (r *renderer) render(template string, escape func(string) string) string {
+func (r *renderer) data() tmpl.Run {
 	data := tmpl.Run{Params: map[string]any{}, Run: r.run.GetMetadata().GetName(), Workflow: r.run.GetWorkflow(), Machine: r.machine}
 	for name, value := range r.run.GetParameters() {
-		data.Params[name] = escape(value)
+		data.Params[name] = value
 	}
 	for _, p := range r.run.GetSpec().GetParameters() {
 		if p.GetType() == "boolean" {
 			data.Params[p.GetName()] = r.run.GetParameters()[p.GetName()] == "true"
 		}
 	}
-	out, err := r.budget.Text(template, data, func(reference string) (string, error) {
-		value, err := r.output(reference)
-		return escape(value), err
-	})
+	return data
+}
+
+// keep records the first failure.
+func (r *renderer) keep(template string, err error) {
 	if err != nil && r.err == nil {
 		r.err = errs.New(errs.Invalid, "cannot render %q: %w", text.Clip(template, 80), err)
 	}
-	return out
 }

@@ -51,6 +51,9 @@ func (p *planner) advanceMachines() {
 	case w.halted:
 		p.failStep(summarize(append(failed, unknown...)))
 	case len(pending) == 0:
+		if len(inState(p.step, runstate.Succeeded)) == 0 && !p.step.GetUndoes() {
+			p.warn("no machine did the work of this step")
+		}
 		p.editStep().Output = combinedOutput(inState(p.step, runstate.Succeeded))
 		p.endStep(runstate.Succeeded, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
 	case !p.paused():

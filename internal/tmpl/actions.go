@@ -1,0 +1,81 @@
+package tmpl
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// action is what stands between {{ and }}. It may be in another program's language, so text/template cannot be asked to find it.
+type action struct {
+	// start and end include the braces. If closed is false, there is no }}, and end is where the search for it stopped.
+	start, end int
+	closed     bool
+	words      []word
+	// assigns is how many of the words come before a := or a =, and declares is true for the former.
+	assigns  int
+	declares bool
+}
+
+// word is a name, a number, a quoted text or a comment, and its offset.
+type word struct {
+	text string
+	at   int
+}
+
+func (a action) keyword() string {
+	if len(a.words) == 0 {
+		return ""
+	}
+	return a.words[0].text
+}
+
+var namePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(?:\$[\pL\pN_.]*|[\pL\pN_.]+)`) })
+
+// actionsIn returns the actions of a text, in time that is linear in its length.
+func actionsIn(text string) (all []action) {
+	lastComment := strings.LastIndex(text, "*/")
+	for at := 0; ; {
+		next := strings.Index(text[at:], "{{")
+		if next < 0 {
+			return all
+		}
+		for at += next; strings.HasPrefix(text[at:], "{{{"); {
+			at++
+		}
+		a := scanAction(text, at, lastComment)
+		all, at = append(all, a), a.end
+	}
+}
+
+func scanAction(text string, start, lastComment int) action {
+	a := action{start: start, end: start + len("{{")}
+	for a.end < len(text) && text[a.end] != '{' {
+		rest, found := text[a.end:], ""
+		switch {
+		case strings.HasPrefix(rest, "}}"):
+			a.end, a.closed = a.end+len("}}"), true
+			return a
+		case strings.HasPrefix(rest, "/*") && a.end+len("/*") <= lastComment:
+			found = rest[:strings.Index(rest[2:], "*/")+len("/**/")]
+		case rest[0] == '\\' && len(rest) > 1: // As in \", inside YAML's double quotes.
+			a.end++
+		case rest[0] == '"' || rest[0] == '`' || rest[0] == '\'':
+			if found, _ = strconv.QuotedPrefix(rest); found == "" && rest[0] != '\'' {
+				return a
+			}
+		case rest[0] == '=' && a.assigns == 0:
+			a.assigns, a.declares = len(a.words), text[a.end-1] == ':'
+		case len(a.words) == 0 && strings.IndexByte("#/^>!&", rest[0]) >= 0: // Mustache's, so {{#if}} begins no block of ours.
+			found = rest[:1]
+		default:
+			found = namePattern().FindString(rest)
+		}
+		if found != "" {
+			a.words = append(a.words, word{found, a.end})
+		}
+		a.end += max(len(found), 1)
+	}
+	return a
+}

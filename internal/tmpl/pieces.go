@@ -1,0 +1,225 @@
+package tmpl
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"text/template"
+	"text/template/parse"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Kind says where a piece comes from and, for a value, how the template has encoded it.
+type Kind int
+
+// The kinds of pieces.
+const (
+	// Literal is the author's own text, including what actions print that use only constants.
+	Literal Kind = iota
+	// Plain is a value that is not encoded.
+	Plain
+	// Quoted, JSON, YAML, Query, HTML and JS are the results of quote, toJson, toYaml, urlquery, html and js.
+	Quoted
+	JSON
+	YAML
+	Query
+	HTML
+	JS
+	// Code is a value written as a constant, inside an action that is left for the pool.
+	Code
+)
+
+// Piece is a part of a rendered text.
+type Piece struct {
+	Text string
+	Kind Kind
+	// Indent is how many spaces indent or nindent have put before the lines of Text.
+	Indent int
+	// Data is the value that quote, toJson or toYaml was given.
+	Data any
+}
+
+// Node returns Data as YAML.
+func (p Piece) Node() (*yaml.Node, error) { return asNode(p.Data) }
+
+// Outputs returns the output of an earlier step.
+type Outputs func(reference string) (string, error)
+
+// Pieces is like Text, but keeps the values apart from the text around them, so that each can be escaped for its place.
+func (s *Budget) Pieces(text string, dot Run, output Outputs) ([]Piece, error) {
+	return s.pieces(text, "", dot, output)
+}
+
+func (s *Budget) pieces(text, delimiter string, dot Run, output Outputs) ([]Piece, error) {
+	b, funcs := s.startRun(dot, output)
+	c := &cutter{rendering: b, encodings: map[encoded]Piece{}}
+	b.delimiter, b.prepare = delimiter, c.watch
+	c.addEncoders(funcs)
+	if _, err := b.render(text, dot, funcs); err != nil {
+		return nil, err
+	}
+	c.cut()
+	return c.pieces, nil
+}
+
+// encoded is the result of a function that encodes. It has a type of its own, so that a parameter with the same text is not taken for it.
+type encoded string
+
+// cutter divides the output of a rendering into pieces.
+type cutter struct {
+	*rendering
+	encodings map[encoded]Piece
+	pieces    []Piece
+	// done is how many bytes of the output the pieces cover.
+	done int
+}
+
+// printedFunc is added after parsing, so no template can name it.
+const printedFunc = "printed"
+
+// watch ends every action that prints a value with a call of printed.
+func (c *cutter) watch(t *template.Template) {
+	var visit func(nodes ...parse.Node)
+	visit = func(nodes ...parse.Node) {
+		for _, node := range nodes {
+			switch n := node.(type) {
+			case *parse.ListNode:
+				if n != nil {
+					visit(n.Nodes...)
+				}
+			case *parse.IfNode:
+				visit(n.List, n.ElseList)
+			case *parse.RangeNode:
+				visit(n.List, n.ElseList)
+			case *parse.WithNode:
+				visit(n.List, n.ElseList)
+			case *parse.ActionNode:
+				if len(n.Pipe.Decl) == 0 && !constant(n.Pipe) {
+					n.Pipe.Cmds = append(n.Pipe.Cmds, command(n.Pos, printedFunc))
+				}
+			}
+		}
+	}
+	for _, defined := range t.Templates() {
+		if defined.Tree != nil {
+			visit(defined.Root)
+		}
+	}
+	t.Funcs(template.FuncMap{printedFunc: c.printed})
+}
+
+func constant(pipe *parse.PipeNode) bool {
+	varies := false
+	walk(pipe, func(c, _ *parse.CommandNode) {
+		for _, word := range c.Args {
+			switch w := word.(type) {
+			case *parse.FieldNode, *parse.VariableNode, *parse.DotNode, *parse.ChainNode:
+				varies = true
+			case *parse.IdentifierNode:
+				varies = varies || w.Ident == outputFunc
+			}
+		}
+	})
+	return !varies
+}
+
+// printed records a value, and returns it for the template to write next.
+func (c *cutter) printed(value any) string {
+	c.cut()
+	p := c.pieceOf(value)
+	c.pieces, c.done = append(c.pieces, p), c.done+len(p.Text)
+	return p.Text
+}
+
+// cut adds the text that was written since the last value.
+func (c *cutter) cut() {
+	if rest := c.out.Bytes()[c.done:]; len(rest) > 0 {
+		c.pieces, c.done = append(c.pieces, Piece{Text: string(rest)}), c.out.Len()
+	}
+}
+
+func (c *cutter) pieceOf(value any) Piece {
+	if e, ok := value.(encoded); ok && c.encodings[e].Kind != Literal {
+		return c.encodings[e]
+	}
+	return Piece{Text: fmt.Sprint(value), Kind: Plain}
+}
+
+func (c *cutter) remember(p Piece) encoded {
+	c.encodings[encoded(p.Text)] = p
+	return encoded(p.Text)
+}
+
+// addEncoders adds versions of the functions that encode, or that keep an encoding, whose results say so.
+func (c *cutter) addEncoders(funcs template.FuncMap) {
+	quote := func(value any) (any, error) {
+		text, err := c.quote(value)
+		return c.remember(Piece{Text: text, Kind: Quoted, Data: fmt.Sprint(value)}), err
+	}
+	funcs["quote"], funcs[codeFunc] = quote, c.code
+	funcs["printf"] = func(format string, args ...any) (any, error) {
+		if format == "%q" && len(args) == 1 && !composite(args[0]) {
+			return quote(args[0])
+		}
+		text, err := c.printf(format, args...)
+		// A path or query that the author puts together from escaped parts is complete.
+		if len(args) > 0 && !slices.ContainsFunc(args, func(a any) bool { return c.pieceOf(a).Kind != Query }) {
+			return c.remember(Piece{Text: text, Kind: Query}), err
+		}
+		return text, err
+	}
+	plain := c.funcs()
+	for name, kind := range map[string]Kind{"urlquery": Query, "html": HTML, "js": JS} {
+		funcs[name] = func(args ...any) (any, error) {
+			text, err := plain[name].(func(...any) (string, error))(args...)
+			return c.remember(Piece{Text: text, Kind: kind}), err
+		}
+	}
+	wrap := func(name string, describe func(given Piece, args []any) Piece) {
+		funcs[name] = func(args ...any) (any, error) {
+			converted := slices.Clone(args)
+			text, err := c.call(library()[name], converted)
+			if err != nil {
+				return nil, err
+			}
+			p := describe(c.pieceOf(args[len(args)-1]), converted)
+			if p.Text = text.(string); p.Kind == Plain && p.Indent == 0 {
+				return text, nil
+			}
+			return c.remember(p), nil
+		}
+	}
+	for name, kind := range map[string]Kind{"toJson": JSON, "toPrettyJson": JSON, "toYaml": YAML} {
+		wrap(name, func(_ Piece, args []any) Piece { return Piece{Kind: kind, Data: args[0]} })
+	}
+	for _, name := range []string{"indent", "nindent"} {
+		wrap(name, func(given Piece, args []any) Piece {
+			given.Indent += args[0].(int)
+			return given
+		})
+	}
+	wrap("trim", func(given Piece, _ []any) Piece { return given })
+}
+
+// codeFunc names code.
+const codeFunc = "forPool"
+
+// code writes a value as an operand of a pool's template.
+func (c *cutter) code(value any) (encoded, error) {
+	var text string
+	var err error
+	switch value.(type) {
+	case bool, int, decimal:
+		text = fmt.Sprint(value)
+	case string, encoded:
+		text, err = c.quote(value)
+	default:
+		var data []byte
+		if data, err = json.Marshal(value); err == nil {
+			text, err = c.quote(string(data))
+		}
+		text = "(fromJson " + text + ")"
+	}
+	return c.remember(Piece{Text: text, Kind: Code}), err
+}

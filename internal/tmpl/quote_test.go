@@ -1,0 +1,68 @@
+package tmpl
+
+import (
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"strconv"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// readers are the parsers that the manual names.
+var readers = map[string]func(quoted string) (string, error){
+	"Go":   strconv.Unquote,
+	"JSON": func(quoted string) (text string, err error) { return text, json.Unmarshal([]byte(quoted), &text) },
+	"YAML": func(quoted string) (text string, err error) { return text, yaml.Unmarshal([]byte(quoted), &text) },
+}
+
+func checkQuote(t *testing.T, text string) {
+	t.Helper()
+	quoted, err := Render("{{ quote .Vars.v }}", Data{Vars: map[string]string{"v": text}})
+	if !utf8.ValidString(text) {
+		if !errors.Is(err, ErrNotText) {
+			t.Fatalf("quote %+q: got %s, %v, want %v", text, quoted, err, ErrNotText)
+		}
+		return
+	}
+	earlier, wasRight := strconv.Quote(text), true
+	for name, read := range readers {
+		if got, problem := read(string(quoted)); got != text || err != nil {
+			t.Fatalf("%s reads %.80s as %+.80q, want %+.80q: %v, %v", name, quoted, got, text, err, problem)
+		}
+		got, _ := read(earlier)
+		wasRight = wasRight && got == text
+	}
+	if wasRight && string(quoted) != earlier {
+		t.Fatalf("got %.80s, want the bytes of earlier releases, %.80s", quoted, earlier)
+	}
+}
+
+func TestQuoteKeepsEveryCharacter(t *testing.T) {
+	for first := rune(0); first <= unicode.MaxRune; first += 4096 {
+		var block []rune
+		for r := range rune(4096) {
+			block = append(block, first+r)
+		}
+		checkQuote(t, string(block))
+	}
+	for b := range 256 {
+		checkQuote(t, string([]byte{byte(b)}))
+	}
+	random, alphabet := rand.New(rand.NewPCG(1, 2)), []rune("a \"'\\/#:\n\r\t\x00\a\x1b\x7f\u0085\u00a0é\u2028\ufeff\uffff😀\U000e0001")
+	for range 1000 {
+		text := make([]rune, random.IntN(6))
+		for i := range text {
+			text[i] = alphabet[random.IntN(len(alphabet))]
+		}
+		checkQuote(t, string(text))
+	}
+}
+
+func FuzzQuote(f *testing.F) {
+	f.Add("a\"\\\n\x1b\U000e0001")
+	f.Fuzz(func(t *testing.T, text string) { checkQuote(t, text[:min(len(text), 4096)]) })
+}
