@@ -234,8 +234,18 @@ func (c *rundeckClient) kill(ctx context.Context) error {
 
 // log returns the end of the execution's log.
 func (c *rundeckClient) log(ctx context.Context) (string, error) {
-	var response struct{ Entries []struct{ Log string } }
+	var response struct {
+		Entries []struct{ Log string }
+		// Rundeck answers 200 also while it fetches a log from its storage, and for one that it has lost.
+		Pending, Error string
+	}
 	err := c.call(ctx, http.MethodGet, fmt.Sprintf("execution/%d/output?lastlines=%d", c.id, rundeckLogLines), nil, &response)
+	switch {
+	case response.Pending != "":
+		err = errs.New(errs.Unavailable, "%s", response.Pending)
+	case response.Error != "":
+		err = errs.New(errs.NotFound, "%s", response.Error)
+	}
 	var lines []string
 	for _, e := range response.Entries {
 		lines = append(lines, e.Log)

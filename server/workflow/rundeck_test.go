@@ -27,6 +27,8 @@ type rundeckFaults struct {
 	lost bool
 	// retries is how often Rundeck retries the job, and logErrors how often the final log cannot be read.
 	retries, logErrors int
+	// logPending is how often the final log is still being fetched from storage.
+	logPending int
 }
 
 // fakeRundeck implements the calls that we use of Rundeck's API, for one job that takes a minute.
@@ -108,6 +110,9 @@ func (f *fakeRundeck) output(_ *http.Request, id int) any {
 		if f.logErrors--; f.logErrors >= 0 {
 			return nil
 		}
+		if f.logPending--; f.logPending >= 0 {
+			return map[string]any{"pending": "The log is being retrieved", "entries": []any{}}
+		}
 		entries = append(entries, map[string]any{"log": "RUNDECK:DATA:image=app-" + e.options["version"]})
 	}
 	return map[string]any{"entries": entries}
@@ -127,6 +132,7 @@ func TestRundeckJobStartsOnce(t *testing.T) {
 		"the response is lost":                {lost: true},
 		"Rundeck retries the job":             {retries: 1},
 		"the log is unavailable at first":     {logErrors: 3},
+		"the log is pending at first":         {logPending: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, 0, func(w *world) {
