@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -23,9 +24,26 @@ import (
 
 const jobs = `
 apiVersion: provisionr/v1
-kind: User
-metadata: {name: rundeck}
-spec: {role: operator}
+kind: Workflow
+metadata: {name: echo}
+spec:
+  description: "Prints ${option.text} and @option.text@"
+  parameters:
+    - {name: text}
+    - {name: Text, default: "no"}
+    - {name: cleared, default: full}
+    - {name: expanded, default: "${DATE:y} "}
+    - {name: force, type: boolean, default: "false"}
+    - {name: password, type: secret}
+    - {name: stored, type: secret, default: rundeck}
+  steps:
+    - name: print
+      machines:
+        names: [app-1]
+        steps:
+          - script: |
+              printf '%%s|' "$PARAM_text" "$PARAM_Text" "$PARAM_cleared" "$PARAM_expanded" "$PARAM_force" >/run/options
+              printf '%%s|' "$PARAM_password" "$PARAM_stored" | sha256sum >/run/secrets
 ---
 apiVersion: provisionr/v1
 kind: Workflow
@@ -46,50 +64,45 @@ spec:
       machines: {names: [app-1], steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
 `
 
-// rundeckHost is what docs/rundeck.md has on the host of a Rundeck server.
-type rundeckHost struct {
-	*dev
-	dir string
-}
+// hostile is text that a shell, or a careless splitter, would act on.
+const hostile = "-p a='b' \"c\"  $(id) `id` ${x.y} $HOME; * | > \\ #\n\u00e9"
 
-// rundeck follows the set-up of docs/rundeck.md and makes the calls that Rundeck would make. No Rundeck server takes part.
+// rundeck installs what `rundeck setup` writes, and starts from it the commands that Rundeck would. No Rundeck server takes part.
 func (d *dev) rundeck(t *testing.T) {
 	job := httptest.NewServer(http.HandlerFunc(answerAsJob))
 	defer job.Close()
 	d.pv("secret", "set", "rundeck", "--from-file", d.write("token", "api-token\n"))
 	d.pv("apply", "-f", d.manifest(fmt.Sprintf(jobs, job.URL)), "--yes", "--timeout", "10m")
-	h := rundeckHost{dev: d, dir: t.TempDir()}
-	d.pv("user", "issue-cert", "rundeck", "--out", h.dir)
-	config := fmt.Sprintf("currentContext: main\ncontexts:\n  - {name: main, servers: [%q], caFile: ca.pem, certificate: rundeck.pem, key: rundeck.key}\n", d.api(1))
-	if err := os.WriteFile(filepath.Join(h.dir, "config.yaml"), []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	h := newRundeckHost(d, "echo", "slow")
+	// The project has shells in its settings, which must not get to see a node's command.
+	h.project["plugin.script-exec.default.shell"], h.project["plugin.script-copy.default.shell"] = "sh -c", "sh -c"
+	node := h.nodes(t)["app-1"]
 
-	t.Run("nodes", func(t *testing.T) { h.nodes(t) })
+	t.Run("a node source of type url", h.nodesByURL)
 	t.Run("a command on a machine", func(t *testing.T) {
-		// Rundeck splits its setting at blanks, and puts the whole command in place of ${exec.command}.
-		out, err := h.command("ssh", "app-1", "--", "id -un; sudo -n id -un; echo 'a  b'").Output()
-		if string(out) != "rundeck\nroot\na  b\n" {
-			t.Errorf("%q %v", out, err)
-		}
-		if err := h.command("ssh", "app-1", "--", "exit 7").Run(); err == nil || err.Error() != "exit status 7" {
-			t.Errorf("a command that fails: %v", err)
+		command := `id -un; sudo -n hostname -s | tr a-z A-Z >/tmp/name; cat /tmp/name; echo 'a  b' "$HOME"; exit 7`
+		out, err := h.onNode(node, command).CombinedOutput()
+		if want := "rundeck\nAPP-1\na  b /home/rundeck\n"; string(out) != want || fmt.Sprint(err) != "exit status 7" {
+			t.Errorf("got %q and %v, want %q and exit status 7", out, err, want)
 		}
 	})
 	t.Run("a script on a machine", func(t *testing.T) {
-		script := filepath.Join(h.dir, "31-app-1-dispatch-script.tmp.sh")
-		if err := os.WriteFile(script, []byte("#!/bin/sh\necho \"$1\"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		copied := h.process("sh", "-c", "provisionr ssh app-1 -- 'cat >/tmp/script.sh' <"+script)
-		if out, err := copied.CombinedOutput(); err != nil || len(out) > 0 {
-			t.Errorf("%q %v", out, err)
-		}
-		if out, err := h.command("ssh", "app-1", "--", "chmod +x /tmp/script.sh; /tmp/script.sh done").Output(); string(out) != "done\n" {
-			t.Errorf("%q %v", out, err)
+		const path = "/tmp/1-31-app-1-dispatch-script.tmp.sh"
+		prints(t, h.copy(node, h.file(t, "dispatch1.tmp", "#!/bin/sh\necho \"$1\"\n"), path), "")
+		prints(t, h.onNode(node, "chmod +x "+path), "")
+		prints(t, h.onNode(node, path+" 'a  b'"), "a  b\n")
+		prints(t, h.onNode(node, "rm -f "+path), "")
+	})
+	t.Run("a file and a directory are copied", func(t *testing.T) {
+		file := h.file(t, "it's a; file", hostile)
+		prints(t, h.copy(node, file, "/tmp/new/"+hostile), "")
+		prints(t, h.copy(node, filepath.Dir(file), "/tmp/new dir"), "")
+		if got := d.pv("exec", "app-1", "--", "cat", "/tmp/new/"+hostile, "/tmp/new dir/it's a; file"); strings.Count(got, "$(id)") != 2 {
+			t.Errorf("the copies hold %q", got)
 		}
 	})
-	t.Run("a job step that is aborted", func(t *testing.T) { h.aborted(t) })
+	t.Run("a job passes its options as they are", h.options)
+	t.Run("a job that is aborted", h.aborted)
 	t.Run("a workflow step that is a job", func(t *testing.T) {
 		if out := d.pv("workflow", "run", "build"); !strings.Contains(out, "app-1: got built 7") {
 			t.Errorf("it says:\n%s", out)
@@ -116,19 +129,27 @@ func answerAsJob(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// command runs the CLI as a job step would.
-func (h rundeckHost) command(args ...string) *exec.Cmd {
-	return h.process(binary("provisionr"), args...)
+// prints runs a command, which must succeed.
+func prints(t *testing.T, cmd *exec.Cmd, want string) {
+	t.Helper()
+	if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+		t.Errorf("%q: got %q and error %v, want %q", cmd.Args, out, err, want)
+	}
 }
 
-func (h rundeckHost) process(name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(h.t.Context(), name, args...)
-	cmd.Env = append(os.Environ(), "PROVISIONR_CONFIG="+filepath.Join(h.dir, "config.yaml"), "RD_JOB_EXECID=31",
-		"PATH="+filepath.Join(repo, "bin")+":"+os.Getenv("PATH"))
-	return cmd
+func (h rundeckHost) options(t *testing.T) {
+	step := h.job(t, "echo", map[string]string{"text": hostile, "cleared": "", "force": "true", "password": "pass" + hostile})
+	if out, err := step.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	sum := func(s string) string { return fmt.Sprintf("%x  -\n", sha256.Sum256([]byte(s))) }
+	want := sum(hostile+"|no||${DATE:y} |true|") + sum("pass"+hostile+"|api-token\n|")
+	if got := h.pv("exec", "app-1", "--", "sh", "-c", "sha256sum </run/options; cat /run/secrets"); got != want {
+		t.Errorf("got\n%swant\n%sof the options %q", got, want, h.pv("exec", "app-1", "--", "cat", "/run/options"))
+	}
 }
 
-func (h rundeckHost) nodes(t *testing.T) {
+func (h rundeckHost) nodesByURL(t *testing.T) {
 	token := strings.TrimSpace(h.pv("token", "create", "rundeck-nodes", "--user", "rundeck", "--role", "viewer"))
 	if strings.Trim(token, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._~-") != "" {
 		t.Error("the token does not fit into an address")
@@ -172,10 +193,9 @@ func (h rundeckHost) nodes(t *testing.T) {
 	}
 }
 
-// aborted kills a job step as a crash of Rundeck would, starts it again with the same key, and aborts it with SIGTERM as Rundeck does.
+// aborted signals a job's step as Rundeck does. A step with a key is first killed, as by a crash, and started again.
 func (h rundeckHost) aborted(t *testing.T) {
-	step := func() (*exec.Cmd, *bufio.Reader) {
-		cmd := h.command("workflow", "run", "slow", "--key", "rundeck-31", "--follow", "--cancel-on-signal")
+	start := func(cmd *exec.Cmd, run string) *bufio.Reader {
 		out, err := cmd.StdoutPipe()
 		if err == nil {
 			err = cmd.Start()
@@ -184,30 +204,39 @@ func (h rundeckHost) aborted(t *testing.T) {
 			t.Fatal(err)
 		}
 		lines := bufio.NewReader(out)
-		if line, err := lines.ReadString('\n'); line != "RUNDECK:DATA:run=slow-1\n" {
+		if line, err := lines.ReadString('\n'); line != "RUNDECK:DATA:run="+run+"\n" {
 			t.Errorf("it begins with %q %v", line, err)
 		}
-		return cmd, lines
+		return lines
 	}
-	lost, _ := step()
+	abort := func(step *exec.Cmd, lines *bufio.Reader, run string) {
+		// Rundeck would signal descendants first, but the step must have none: it waits only for this process.
+		if err := step.Process.Signal(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		rest, _ := io.ReadAll(lines)
+		if err := step.Wait(); fmt.Sprint(err) != "exit status 3" {
+			t.Errorf("it ended with %v:\n%s", err, rest)
+		}
+		h.runShows(run, "run "+run+" is cancelled")
+	}
+	step := h.job(t, "slow", nil)
+	lines := start(step, "slow-1")
 	h.eventually("the machine is at work", time.Minute, func() error {
 		_, err := h.try("exec", "app-1", "--", "test", "-e", "/run/begun")
 		return err
 	})
+	abort(step, lines, "slow-1")
+	if got := h.pv("exec", "app-1", "--", "sh", "-c", "cat /run/begun; pgrep -fx 'sleep 600' || true"); got != "begun\n" {
+		t.Errorf("on the machine: %q", got)
+	}
+
+	keyed := "exec " + h.dir + `/cli workflow run slow --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`
+	lost, again := h.local(keyed, nil), h.local(keyed, nil)
+	start(lost, "slow-2")
 	if err := lost.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = lost.Wait()
-	again, lines := step()
-	if err := again.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	rest, _ := io.ReadAll(lines)
-	if err := again.Wait(); err == nil || err.Error() != "exit status 3" {
-		t.Errorf("it ended with %v:\n%s", err, rest)
-	}
-	h.runShows("slow-1", "run slow-1 is cancelled")
-	if got := h.pv("exec", "app-1", "--", "sh", "-c", "cat /run/begun; pgrep -fx 'sleep 600' || true"); got != "begun\n" {
-		t.Errorf("on the machine: %q", got)
-	}
+	abort(again, start(again, "slow-2"), "slow-2")
 }

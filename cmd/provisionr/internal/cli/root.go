@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/pool"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/rundeck"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -69,7 +70,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		add(root, "main", c(o))
 	}
 	for _, c := range []func(*session.Options) *cobra.Command{
-		cluster.New, network.NewVPN,
+		cluster.New, network.NewVPN, rundeck.New,
 		access.NewSecret, access.NewToken, access.NewUser, access.NewLogin, access.NewLogout, access.NewWhoami, access.NewContext,
 	} {
 		add(root, "cluster", c(o))

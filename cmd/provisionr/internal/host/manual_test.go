@@ -84,10 +84,8 @@ func TestDocsPinnedImage(t *testing.T) {
 func TestDocsCredentials(t *testing.T) {
 	s := newSite(t)
 	s.add("s1")
-	s.run(someone+"---\n{apiVersion: provisionr/v1, kind: User, metadata: {name: rundeck}, spec: {role: operator}}", "apply", "--yes", "-f", "-")
+	s.run(someone, "apply", "--yes", "-f", "-")
 	s.expect(`(?m)^pvr_prometheus_\S+\n\z`, s.doc("monitoring.md: token create")+" && cat token")
-	s.expect(`rundeck/`, s.doc("rundeck.md: user issue-cert"))
-	s.expect(`pvr_rundeck-nodes_`, s.doc("rundeck.md: token create"))
 	s.expect(`rundeck`, "echo value | "+s.doc("rundeck.md: secret set"), "-")
 	s.expect(`jenkins-password`, "echo value | "+s.doc("recipes.md: secret set jenkins-password"), "-")
 	s.expect(`jenkins-token`, s.doc("recipes.md: echo"))

@@ -1,0 +1,117 @@
+package rundeck
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// The files of a setup, besides the user's key and certificate.
+const (
+	configFile     = "config.yaml"
+	caFile         = "ca.pem"
+	launcherFile   = "cli"
+	propertiesFile = "project.properties"
+	jobsFile       = "jobs.yaml"
+)
+
+// launcher is what Rundeck runs. A node source gets only RD_ variables, and a step gets whatever Rundeck itself was started with.
+const launcher = `#!/bin/sh
+# Runs provisionr with the credentials in this directory. Written by "provisionr rundeck setup".
+unset PROVISIONR_CONTEXT PROVISIONR_TOKEN
+export PROVISIONR_CONFIG="${0%%/*}/` + configFile + `" PATH=/usr/local/bin:/usr/bin:/bin
+exec %s "$@"
+`
+
+// properties names no node executor or file copier. The nodes bring their own, so that the project's other nodes keep theirs.
+const properties = `# Rundeck reads node sources from number 1 to the first gap. Source 1 is its own host, where the jobs run.
+resources.source.1.type=local
+resources.source.2.type=script
+resources.source.2.config.file=%s
+resources.source.2.config.args=rundeck nodes
+resources.source.2.config.format=resourcejson
+`
+
+func (s *setup) certificateFile() string { return s.user + ".pem" }
+
+// installedLauncher returns the launcher's path on Rundeck's host.
+func (s *setup) installedLauncher() string { return s.installDir + "/" + launcherFile }
+
+// checkOut refuses a directory that is in other use, such as the one with the caller's own credentials.
+func (s *setup) checkOut() error {
+	entries, err := os.ReadDir(s.out)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errs.New(errs.Invalid, "cannot use --out: %w", err)
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	config, err := contexts.Load(filepath.Join(s.out, configFile))
+	if err != nil || len(config.Contexts) != 1 || config.Contexts[0].Certificate != s.certificateFile() {
+		return errs.New(errs.Conflict, "cannot write to %s: it has files, and is not an earlier setup for user %s", s.out, s.user).
+			WithHint("choose a new directory with --out")
+	}
+	return nil
+}
+
+// writeFiles writes everything but the certificate, and returns the key in PEM. A key that exists is kept, so that any mix of old and
+// new files works, as after an interruption or while they are being copied.
+func (s *setup) writeFiles(
+	own *contexts.Context, cluster *provisionrv1.GetClusterResponse, workflows []*provisionrv1.Workflow,
+) ([]byte, error) {
+	ca, err := own.ReadCA()
+	if err != nil {
+		return nil, err
+	}
+	files := map[string]string{
+		caFile:         cmp.Or(session.Roots(cluster), string(ca)),
+		launcherFile:   fmt.Sprintf(launcher, text.ShellQuote(s.program)),
+		propertiesFile: fmt.Sprintf(properties, s.installedLauncher()),
+	}
+	if len(workflows) > 0 {
+		if files[jobsFile], err = s.jobs(workflows); err != nil {
+			return nil, err
+		}
+	}
+	context := &contexts.Context{
+		Name: "main", Servers: slices.Clone(own.Servers), Cluster: own.Cluster,
+		CAFile: caFile, Certificate: s.certificateFile(), Key: s.user + ".key",
+	}
+	for _, server := range cluster.GetServers() {
+		if !slices.Contains(context.Servers, server) {
+			context.Servers = append(context.Servers, server)
+		}
+	}
+	// This comes first, because checkOut recognizes the directory by it.
+	config := contexts.File{Current: context.Name, Contexts: []*contexts.Context{context}}
+	if err := config.Save(filepath.Join(s.out, configFile)); err != nil {
+		return nil, err
+	}
+	for name, content := range files {
+		if err := pki.WriteFile(filepath.Join(s.out, name), []byte(content)); err != nil {
+			return nil, err
+		}
+	}
+	if err := errors.Join(os.Chmod(s.out, 0o700), os.Chmod(filepath.Join(s.out, launcherFile), 0o700)); err != nil {
+		return nil, errs.New(errs.Invalid, "cannot set the modes of the files: %w", err)
+	}
+	return pki.LoadOrCreate(filepath.Join(s.out, context.Key), func() ([]byte, error) {
+		key, err := pki.NewKey()
+		if err != nil {
+			return nil, err
+		}
+		return pki.EncodeKey(key)
+	})
+}

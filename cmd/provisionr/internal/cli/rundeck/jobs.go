@@ -1,0 +1,182 @@
+package rundeck
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/google/uuid"
+	"go.yaml.in/yaml/v3"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// job is a definition in Rundeck's format job-yaml. Without a node filter, it runs on Rundeck's own host.
+type job struct {
+	UUID        quoted `yaml:"uuid"`
+	Group       quoted `yaml:"group"`
+	Name        quoted `yaml:"name"`
+	Description quoted `yaml:"description"`
+	LogLevel    quoted `yaml:"loglevel"`
+	// Concurrent leaves it to the cluster to keep runs apart.
+	Concurrent bool     `yaml:"multipleExecutions"`
+	Options    []option `yaml:"options,omitempty"`
+	Sequence   struct {
+		Commands []step `yaml:"commands"`
+	} `yaml:"sequence"`
+}
+
+type option struct {
+	Name        quoted   `yaml:"name"`
+	Label       quoted   `yaml:"label,omitempty"`
+	Description quoted   `yaml:"description,omitempty"`
+	Required    bool     `yaml:"required,omitempty"`
+	Default     quoted   `yaml:"value,omitempty"`
+	Values      []quoted `yaml:"values,omitempty"`
+	Delimiter   quoted   `yaml:"valuesListDelimiter,omitempty"`
+	Enforced    bool     `yaml:"enforced,omitempty"`
+	Secure      bool     `yaml:"secure,omitempty"`
+	// Exposed puts a secure option into the step's environment.
+	Exposed bool `yaml:"valueExposed,omitempty"`
+}
+
+type step struct {
+	Exec    quoted `yaml:"exec"`
+	Plugins struct {
+		Filters []logFilter `yaml:"LogFilter"`
+	} `yaml:"plugins"`
+}
+
+type logFilter struct {
+	Type   quoted            `yaml:"type"`
+	Config map[string]quoted `yaml:"config"`
+}
+
+// quoted is always written in quotes. Rundeck reads YAML 1.1, which takes more words for numbers and booleans than our encoder does.
+type quoted string
+
+func (q quoted) MarshalYAML() (any, error) {
+	return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: string(q)}, nil
+}
+
+// jobs returns the definitions of one job for each workflow.
+func (s *setup) jobs(workflows []*provisionrv1.Workflow) (string, error) {
+	var all []job
+	for _, w := range workflows {
+		all = append(all, s.job(w))
+	}
+	data, err := yaml.Marshal(all)
+	if err != nil {
+		return "", errs.New(errs.Internal, "cannot encode the jobs: %w", err)
+	}
+	return string(data), nil
+}
+
+func (s *setup) job(w *provisionrv1.Workflow) job {
+	name := w.GetMetadata().GetName()
+	// A UUID is unique across Rundeck's projects. The directory tells the jobs of two clusters apart.
+	id := uuid.NewSHA1(uuid.NameSpaceURL, fmt.Appendf(nil, "provisionr:%s?project=%s&workflow=%s", s.installDir, s.project, name))
+	j := job{UUID: quoted(id.String()), Group: "provisionr", Name: quoted(name), LogLevel: "INFO", Concurrent: true}
+	// Only the first line is shown as plain text.
+	j.Description = quoted(cmp.Or(oneLine(w.GetSpec().GetDescription()), "Runs the workflow "+name+"."))
+
+	// Rundeck gives the line to sh, and after an abort waits only for that process. There is no --key: a job that another job calls
+	// twice has the same execution ID both times, and would start only one run.
+	words := []string{"exec", s.installedLauncher(), "workflow", "run", name, "--follow", "--cancel-on-signal"}
+	parameters := w.GetSpec().GetParameters()
+	for i, optionName := range optionNames(parameters) {
+		o := optionOf(optionName, parameters[i])
+		j.Options = append(j.Options, o)
+		variable := "RD_OPTION_" + strings.ToUpper(optionName)
+		flag := fmt.Sprintf("--parameter-env %s=%s", parameters[i].GetName(), variable)
+		if !o.Required && o.Default == "" {
+			// An empty option then means the workflow's default. The blank within the braces keeps Rundeck from expanding them itself.
+			flag = fmt.Sprintf("${%s:+%s}", variable, flag)
+		}
+		words = append(words, flag)
+	}
+	run := step{Exec: quoted(strings.Join(words, " "))}
+	run.Plugins.Filters = []logFilter{{Type: "key-value-data", Config: map[string]quoted{"regex": `^RUNDECK:DATA:(run)=(.+)$`}}}
+	j.Sequence.Commands = []step{run}
+	return j
+}
+
+// optionNames returns the parameters' names, numbered where they would share a variable, whose name is in upper case.
+func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
+	// A workflow's step of the kind rundeck sets this option itself.
+	taken := map[string]bool{"PROVISIONR": true}
+	var names []string
+	for _, p := range parameters {
+		name := p.GetName()
+		for n := 2; taken[strings.ToUpper(name)]; n++ {
+			name = fmt.Sprintf("%s_%d", p.GetName(), n)
+		}
+		taken[strings.ToUpper(name)] = true
+		names = append(names, name)
+	}
+	return names
+}
+
+// markup matches what has a meaning within a line of Markdown, as which Rundeck shows an option's description.
+var markup = regexp.MustCompile("[\\\\`*_\\[\\]<>#&]")
+
+// optionOf maps a parameter to an option. A default or choices that Rundeck would alter are left for the cluster to apply.
+func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
+	o := option{Name: quoted(name), Required: p.Default == nil}
+	if name != p.GetName() {
+		o.Label = quoted(p.GetName())
+	}
+	choices := p.GetChoices()
+	if p.GetType() == "boolean" {
+		choices = []string{"true", "false"}
+	}
+	description := p.GetDescription()
+	switch value := p.GetDefault(); {
+	case value == "":
+	case p.GetType() == "secret":
+		description += fmt.Sprintf(" If empty: the stored secret %s.", value)
+	case altered(value), len(choices) > 0 && !slices.Contains(choices, value):
+		description += fmt.Sprintf(" If empty: %q.", value)
+	default:
+		o.Default = quoted(value)
+	}
+	if p.GetType() == "secret" {
+		o.Secure, o.Exposed = true, true
+	} else if o.enforce(choices); len(choices) > 0 && !o.Enforced {
+		description += fmt.Sprintf(" One of %q.", choices)
+	}
+	o.Description = quoted(markup.ReplaceAllString(oneLine(description), `\$0`))
+	return o
+}
+
+// enforce restricts the option to the choices, if Rundeck can store them. It joins them with a delimiter that has no escape.
+func (o *option) enforce(choices []string) {
+	if len(choices) == 0 || slices.ContainsFunc(choices, altered) {
+		return
+	}
+	for _, delimiter := range ",;|~" {
+		if strings.ContainsRune(strings.Join(choices, ""), delimiter) {
+			continue
+		}
+		for _, choice := range choices {
+			o.Values = append(o.Values, quoted(choice))
+		}
+		// The form offers an empty choice for an option that is not required.
+		o.Enforced, o.Delimiter, o.Required = true, quoted(delimiter), o.Required || o.Default != ""
+		return
+	}
+}
+
+// altered reports whether a value might not get through Rundeck as it is. Rundeck drops empty values, trims the others, shows them in
+// a field of one line, and expands ${DATE:...} and ${globals.NAME} in them.
+func altered(value string) bool {
+	trimmed := value == "" || value != strings.TrimSpace(value)
+	return trimmed || strings.ContainsFunc(value, unicode.IsControl) || strings.Contains(value, "${")
+}
+
+func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }

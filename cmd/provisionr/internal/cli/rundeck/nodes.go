@@ -1,0 +1,132 @@
+package rundeck
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/contexts"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+)
+
+const (
+	// serverTimeout bounds the request to one server. Rundeck would wait for a node source for ever.
+	serverTimeout = 15 * time.Second
+	// maxNodeList bounds the list in bytes.
+	maxNodeList = 256 << 20
+)
+
+// nodes holds the attributes of each node, by its name. This is Rundeck's format resourcejson.
+type nodes map[string]map[string]string
+
+func newNodes(o *session.Options) *cobra.Command {
+	var pool string
+	cmd := &cobra.Command{
+		Use:   "nodes",
+		Short: "Print the machines as Rundeck nodes",
+		Long: `Print the machines that should be running, for the node source that "provisionr rundeck setup" configures.
+If no server has the complete list, nothing is printed, and Rundeck keeps the nodes that it has.`,
+		Args: cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			all, err := listNodes(ctx, c.Context, pool)
+			if err != nil {
+				return err
+			}
+			for name, attributes := range all {
+				maps.Copy(attributes, access(c.Context.Path(launcherFile), name))
+			}
+			return json.NewEncoder(o.Streams.Out).Encode(all)
+		}),
+	}
+	cmd.Flags().StringVar(&pool, "pool", "", "list only this pool")
+	return cmd
+}
+
+// access returns the attributes that tell Rundeck how to reach a node.
+//
+// Rundeck splits a "shell" at blanks, and adds the expanded command as one argument. Ours are not shells, so nothing in that argument
+// acts on Rundeck's host. Without them a real shell in the project's settings would apply, which a node cannot unset.
+func access(launcher, node string) map[string]string {
+	return map[string]string{
+		"node-executor":               "script-exec",
+		"script-exec-shell":           fmt.Sprintf("%s ssh %s --", launcher, node),
+		"script-exec":                 "${exec.command}",
+		"file-copier":                 "script-copy",
+		"script-copy-shell":           fmt.Sprintf("%s rundeck copy %s", launcher, node),
+		"script-copy":                 "${file-copy.file}" + pathSeparator + "${file-copy.destination}",
+		"script-copy-remote-filepath": "/tmp/${file-copy.filename}",
+	}
+}
+
+// listNodes returns the list of the first server that has one. It has no gRPC method, because it is made for a node source of type url.
+func listNodes(ctx context.Context, from *contexts.Context, pool string) (nodes, error) {
+	connection, err := from.Connection(from.Learned())
+	if err != nil {
+		return nil, err
+	}
+	client, err := httpClient(connection)
+	if err != nil {
+		return nil, err
+	}
+	var failures []error
+	for _, server := range connection.Servers {
+		all, err := getNodes(ctx, client, "https://"+server+"/rundeck/nodes?pool="+url.QueryEscape(pool), connection.Token)
+		if err == nil {
+			return all, nil
+		}
+		failures = append(failures, err)
+	}
+	return nil, errs.New(errs.Unavailable, "cannot list the nodes: %w", errors.Join(failures...))
+}
+
+func httpClient(c contexts.Connection) (*http.Client, error) {
+	roots, err := pki.ParseCerts(c.CA)
+	if err != nil {
+		return nil, err
+	}
+	identity := pki.ClientConfig{Roots: func() []*x509.Certificate { return roots }, Cluster: c.Cluster}
+	if c.Certificate != nil {
+		identity.Certificate = func() (*tls.Certificate, error) { return c.Certificate, nil }
+	}
+	config, err := pki.ClientTLS(identity)
+	transport := &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	return &http.Client{Transport: transport, Timeout: serverTimeout}, err
+}
+
+func getNodes(ctx context.Context, client *http.Client, address, token string) (nodes, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body := json.NewDecoder(io.LimitReader(response.Body, maxNodeList))
+	if response.StatusCode != http.StatusOK {
+		var problem struct{ Message string }
+		_ = body.Decode(&problem) // A proxy's error page is not JSON.
+		return nil, fmt.Errorf("%s answered %s: %s", request.Host, response.Status, problem.Message)
+	}
+	var all nodes
+	if err := body.Decode(&all); err != nil {
+		return nil, fmt.Errorf("cannot read the answer of %s: %w", request.Host, err)
+	}
+	return all, nil
+}

@@ -1,0 +1,44 @@
+package host
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+const notForRundeck = `
+{apiVersion: provisionr/v1, kind: User, metadata: {name: reader}, spec: {role: viewer}}
+---
+{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: guarded}, spec: {role: admin, steps: [{name: a, tell: a}]}}
+`
+
+func TestRundeckSetup(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(notForRundeck, "apply", "--yes", "-f", "-")
+	s.run("", "workflow", "install", "rolling-restart")
+	setup := s.doc("rundeck.md: rundeck setup")
+
+	for args, want := range map[string]string{
+		"missing":              `cannot find workflow`,
+		"guarded":              `requires the role admin`,
+		"--user reader":        `is not an operator`,
+		"--ttl 9000h":          `up to 8760h`,
+		"--install-dir '/a b'": `cannot run commands from`,
+		"--out .":              `is not an earlier setup`,
+	} {
+		out, err := s.shell(setup + " " + args).CombinedOutput()
+		if _, failed := err.(*exec.ExitError); !failed || !strings.Contains(string(out), want) {
+			t.Errorf("with %s: error %v, want %q in:\n%s", args, err, want, out)
+		}
+	}
+	s.expect(`^$`, "test ! -e rundeck && ! provisionr get users | grep rundeck")
+
+	s.expect(`(?s)created user rundeck with the role operator.*expires on .*rd jobs load`, setup)
+	s.expect(`^rundeck 700\nrundeck/cli 700\n$`, `find rundeck ! -perm 600 -printf '%p %m\n'`)
+	s.expect(`^wrote`, "cp -R rundeck before && "+setup)
+	s.expect(`^Files before/rundeck.pem and rundeck/rundeck.pem differ\n$`, "! diff -rq before rundeck")
+	s.expect(`rundeck .*operator`, "PROVISIONR_CONFIG=rundeck/config.yaml provisionr whoami")
+	s.expect(`^\{\}\n$`, "PROVISIONR_CONFIG=rundeck/config.yaml provisionr rundeck nodes")
+	s.expect(`^provisionr: cannot list the nodes: .*cannot find pool`, "! provisionr rundeck nodes --pool missing")
+}
