@@ -164,6 +164,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.answerGate(kind.AnswerGate)
 	case *raftlogv1.Command_SteerRun:
 		return a.steerRun(kind.SteerRun)
+	case *raftlogv1.Command_SteerWorkflow:
+		return a.steerWorkflow(kind.SteerWorkflow)
 	case *raftlogv1.Command_SeeTriggers:
 		return a.seeTriggers(kind.SeeTriggers)
 	case *raftlogv1.Command_PutZoneKey:

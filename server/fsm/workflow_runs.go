@@ -26,6 +26,8 @@ func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
 		return errs.New(errs.Exists, "workflow %s already has a run with the key %q", r.GetWorkflow(), clip(r.GetKey(), maxName))
 	case w.GetMetadata().GetGeneration() != c.GetGeneration():
 		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", r.GetWorkflow()).WithHint("review it and start it again")
+	case a.suspends(w, c):
+		return errs.New(errs.Conflict, "the schedules of workflow %s are suspended", r.GetWorkflow())
 	case r.GetParent() != "" && a.Run(r.GetParent()).GetOutcome() != "":
 		return errs.New(errs.Conflict, "cannot start a run for run %s: it is ending", r.GetParent())
 	case r.GetParent() == "" && a.RunLimitReached():
@@ -130,6 +132,7 @@ func (a *applier) advanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	}
 	if r.GetEnded() != nil {
 		r.Kept = uint64(proto.Size(r))
+		a.noteOutcome(r)
 		a.pruneRuns(r.Kept)
 		a.deleteRunSecrets(r)
 	}
@@ -176,7 +179,7 @@ func (a *applier) pruneRuns(size uint64) {
 		}
 	}
 	slices.SortStableFunc(ended, func(x, y *provisionrv1.WorkflowRun) int { return x.GetEnded().AsTime().Compare(y.GetEnded().AsTime()) })
-	for ; len(ended) >= state.MaxEndedRuns || len(ended) > 0 && size > state.MaxEndedRunBytes; ended = ended[1:] {
+	for ended = a.landmarksLast(ended); len(ended) >= state.MaxEndedRuns || len(ended) > 0 && size > state.MaxEndedRunBytes; ended = ended[1:] {
 		size -= ended[0].GetKept()
 		a.Delete(ended[0])
 	}

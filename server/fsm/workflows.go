@@ -1,14 +1,12 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -31,7 +29,9 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 	sameTrigger := func(a, b *provisionrv1.WorkflowTrigger) bool { return proto.Equal(a, b) }
 	if status == nil || !slices.EqualFunc(w.GetSpec().GetTriggers(), present.GetSpec().GetTriggers(), sameTrigger) {
 		// New triggers must not fire for the past.
-		status = &provisionrv1.WorkflowStatus{Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now}
+		status = &provisionrv1.WorkflowStatus{
+			Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now, Suspension: status.GetSuspension(), Failure: status.GetFailure(),
+		}
 	}
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
 	a.changed(what, "Workflow", name, "")
@@ -65,20 +65,4 @@ func (a *applier) editWorkflowStatus(w *provisionrv1.Workflow, edit func(*provis
 	w = state.ShallowCopy(w)
 	w.Status = status
 	a.Put(w)
-}
-
-// seeTriggers moves the cursor of a workflow's triggers, which never moves back.
-func (a *applier) seeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
-	w := a.Workflow(c.GetWorkflow())
-	if w == nil {
-		return notFound("workflow", c.GetWorkflow())
-	}
-	if s := w.GetStatus(); c.GetEvent() < s.GetSeenEvent() || c.GetTime().AsTime().Before(s.GetSeenTime().AsTime()) {
-		return errs.New(errs.Conflict, "the trigger cursor of workflow %s is already further", c.GetWorkflow())
-	}
-	a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.SeenEvent, s.SeenTime = c.GetEvent(), c.GetTime() })
-	for _, reason := range c.GetMissed() {
-		a.event(state.TriggerMissed, fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), clip(reason, maxDetail)), true, "", nil)
-	}
-	return nil
 }

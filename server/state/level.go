@@ -36,6 +36,8 @@ const (
 	LevelAuthorities = 5
 	// LevelFailures stores failures as values and counts their repetitions, and makes the state machine's guard count as the leader does.
 	LevelFailures = 6
+	// LevelTriggerFailures records the failures of triggered runs with their workflow, and keeps its last success in the history.
+	LevelTriggerFailures = 6
 	// LevelBrakes makes a secret's new value, or a network's new settings, a generation of the pools that use them, lets neither a
 	// resize nor an earlier spec get past a halt, a pause or an approval, keeps resizes from displacing changes in a pool's history, and
 	// moves machines between VPNs in waves.

@@ -155,6 +155,8 @@ const (
 	Draining = "MachineDraining"
 	// TriggerMissed means that a trigger started no run. It triggers nothing itself, which could loop.
 	TriggerMissed = "TriggerMissed"
+	// Recovered and Acknowledged end the failure of a workflow. Their messages begin with "workflow NAME ".
+	Recovered, Acknowledged = "WorkflowRecovered", "WorkflowAcknowledged"
 )
 
 // Triggers reports whether t fires for an event with this reason and pool. PoolReady is the triggers' name for RolloutDone.

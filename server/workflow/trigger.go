@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -31,12 +32,20 @@ func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
 	}
 }
 
-// NextRun returns the first scheduled time of a workflow after the given one, or zero if there is none.
+// NextRun returns the first scheduled time of a workflow after the given one that is not suspended, or zero if there is none.
 func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
 	for _, s := range schedules(w) {
-		next = earliest(next, s.Next(after))
+		next = earliest(next, triggerstate.Next(w, s, after))
 	}
 	return next
+}
+
+// nextPass returns when a workflow's cursor has to move next: for a scheduled time, or to end a suspension. Zero means never.
+func nextPass(w *provisionrv1.Workflow) time.Time {
+	if until := w.GetStatus().GetSuspension().GetUntil(); until != nil {
+		return until.AsTime()
+	}
+	return NextRun(w, w.GetStatus().GetSeenTime().AsTime())
 }
 
 // firing is a run that a trigger wants to start.
@@ -61,7 +70,7 @@ func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
 		} else {
 			scanned[name] = index
 		}
-		if next := NextRun(w, cursor.Time.AsTime()); !next.IsZero() && !next.After(now) {
+		if next := nextPass(w); !next.IsZero() && !next.After(now) {
 			due, missed := scheduleFirings(s, w, now)
 			firings, cursor.Missed, cursor.Time = append(firings, due...), missed, timestamppb.New(now)
 		} else if len(firings) == 0 {
@@ -159,7 +168,7 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 	for i, times := range schedules(w) {
 		trigger := w.GetSpec().GetTriggers()[i]
 		cause := "schedule " + trigger.GetSchedule()
-		at := times.Next(w.GetStatus().GetSeenTime().AsTime())
+		at := triggerstate.Next(w, times, w.GetStatus().GetSeenTime().AsTime())
 		if !at.IsZero() && at.Before(oldest) {
 			missed = append(missed, fmt.Sprintf("%s: no server could start it from %s until now", cause, at.UTC().Format(time.RFC3339)))
 			at = times.Next(oldest)
@@ -167,7 +176,7 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 		if at.IsZero() || at.After(now) {
 			continue
 		}
-		key := fmt.Sprintf("schedule-%d-%d", i, at.Unix())
+		key := triggerstate.ScheduleKey(i, at.Unix())
 		if previous := activeRunOf(s, w, i); previous != nil && previous.GetKey() != key {
 			missed = append(missed, fmt.Sprintf("%s: its previous run %s is still %s", cause, previous.GetMetadata().GetName(), previous.GetState()))
 			continue

@@ -1,0 +1,65 @@
+// Package triggerstate decides and words what a workflow's status says about its triggers: whether its schedules are suspended, and
+// whether runs that nobody watches are failing. It has no I/O and no clock, because the state machine depends on it.
+package triggerstate
+
+import (
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// The actions of SteerWorkflow.
+const (
+	Suspend     = "suspend"
+	Resume      = "resume"
+	Acknowledge = "acknowledge"
+)
+
+// Suspension returns the suspension of a workflow's schedules that is in force at a time, or nil.
+func Suspension(w *provisionrv1.Workflow, at time.Time) *provisionrv1.Suspension {
+	s := w.GetStatus().GetSuspension()
+	if until := s.GetUntil(); until != nil && !at.Before(until.AsTime()) {
+		return nil
+	}
+	return s
+}
+
+// Times are the times of a schedule.
+type Times interface {
+	// Next returns the first time after the given one, or zero if there is none.
+	Next(after time.Time) time.Time
+}
+
+// Next returns the first time of a workflow's schedule after the given one that is not suspended, or zero if there is none.
+func Next(w *provisionrv1.Workflow, times Times, after time.Time) time.Time {
+	switch s := Suspension(w, after); {
+	case s == nil:
+		return times.Next(after)
+	case s.GetUntil() == nil:
+		return time.Time{}
+	default:
+		return times.Next(s.GetUntil().AsTime())
+	}
+}
+
+// HasSchedule reports whether one of a workflow's triggers is a schedule.
+func HasSchedule(w *provisionrv1.Workflow) bool {
+	for _, t := range w.GetSpec().GetTriggers() {
+		if t.GetSchedule() != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// DescribeSuspension returns a clause such as "suspended by ann until 2026-01-02 03:04 UTC: the disks are being moved".
+func DescribeSuspension(s *provisionrv1.Suspension) string {
+	period := "since " + minute(s.GetSince().AsTime())
+	if s.GetUntil() != nil {
+		period = "until " + minute(s.GetUntil().AsTime())
+	}
+	return strings.TrimSuffix("suspended by "+s.GetBy()+" "+period+": "+s.GetReason(), ": ")
+}
+
+func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
