@@ -74,7 +74,7 @@ type Config struct {
 	Kinds []provider.Kind
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
-	// Notify lists the targets to notify of rollouts that need a person, while this member leads; see notify.Parse.
+	// Notify lists the targets to notify of what needs a person, while this member leads; see notify.Parse.
 	Notify []string
 	// NonVoting makes this member replicate the log and serve clients without voting or leading.
 	NonVoting bool

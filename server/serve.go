@@ -21,7 +21,6 @@ import (
 	"github.com/provisionr/provisionr/server/console"
 	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/fleet"
-	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/session"
@@ -50,6 +49,9 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	}
 	group.Go(func() error { return s.names.Run(ctx) })
 	group.Go(func() error { return s.zoneKeys.Follow(ctx, s.online) })
+	if s.warner, err = s.newWarner(); err != nil {
+		return err
+	}
 	if err := s.serveAPI(ctx, group, hosts); err != nil {
 		return err
 	}
@@ -59,9 +61,6 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 		Listening: s.config.listensOn, ListenDNS: s.names.Listen, Logger: s.config.Logger,
 	}
 	group.Go(func() error { return later.Run(ctx, gateways) })
-	s.warner = &notify.Warner{
-		Store: s.store, Authorities: s.ca.Authorities, Members: membership{s.node, s}.Members, Commit: s.member.Commit, Logger: s.config.Logger,
-	}
 	return s.member.Maintain(ctx, group, cluster.Hooks{
 		Check: func(current *state.Snapshot) error { return s.config.checkNetwork(current.Network(localName)) },
 		Ready: func() error {
@@ -117,6 +116,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
+		TestNotice: s.testNotice,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
@@ -161,16 +161,9 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	}
 	group.Go(func() error { return loop.Run(ctx) })
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.zoneKeys.Keep) })
-	for _, text := range s.config.Notify {
-		target, err := notify.Parse(text)
-		if err != nil {
-			return err
-		}
-		s.warner.Targets = append(s.warner.Targets, target)
-	}
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.member.Commit, Notify: s.warner.Tell,
+		Commit: s.member.Commit, Notify: s.warner.TellOfRun,
 	})
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
 	if s.tracer != nil {
@@ -193,16 +186,6 @@ func (s *Server) startMaintenance(ctx context.Context, group *errgroup.Group) {
 func (s *Server) backupFiles() (map[string][]byte, error) {
 	snapshot, identity, err := s.member.Export()
 	return backup.Files(snapshot, identity), err
-}
-
-// startNotices sends notifications about rollouts that need an operator, while this member leads.
-func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
-	for _, target := range notify.Distinguish(s.warner.Targets) {
-		notifier := notify.New(notify.Config{
-			Store: s.store, Target: target, Rollouts: api.Rollouts, Commit: s.member.Commit, Logger: s.config.Logger.With("part", "notify"),
-		})
-		group.Go(func() error { return s.node.LeaderLoop(ctx, notifier.Run) })
-	}
 }
 
 // seed returns the inputs for the user-data of machines in a network.

@@ -103,6 +103,29 @@ groups:
         annotations:
           summary: A file system in pool {{ $labels.pool }} is running out of space or inodes.
           description: Run `provisionr describe pool {{ $labels.pool }}`.
+  - name: provisionr-workflows
+    rules:
+      - alert: ProvisionrWorkflowFailing
+        expr: max by (workflow) (provisionr_workflow_failures) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Triggered runs of workflow {{ $labels.workflow }} fail or cannot start ({{ $value }} in a row).
+          description: Run `provisionr workflow list`. A success or `provisionr workflow acknowledge {{ $labels.workflow }}` ends this alert.
+      - alert: ProvisionrRunPaused
+        expr: max by (workflow) (provisionr_workflow_active_runs{state="paused"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A run of workflow {{ $labels.workflow }} is paused.
+          description: Run `provisionr workflow runs --active`, then resume, retry, skip or cancel it.
+      - alert: ProvisionrNotificationsFailing
+        expr: max by (target) (provisionr_notification_target_failing)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Notifications do not reach {{ $labels.target }}.
+          description: Run `provisionr cluster test-notice`, which shows the cause or ends this alert.
   - name: provisionr-machines
     rules:
       - alert: ProvisionrAgentDown

@@ -20,6 +20,11 @@ tests:
       - {series: 'provisionr_pool_failing_machines{pool="web", kind="starting"}', values: 1x60}
       - {series: 'provisionr_pool_state{pool="web", state="degraded"}', values: _x30 1x30}
       - {series: 'provisionr_pool_warnings{pool="web", kind="disk"}', values: 0x29 1x30}
+      - {series: 'provisionr_workflow_failures{instance="s1", workflow="backup"}', values: 1x3 0x25 12x30}
+      - {series: 'provisionr_workflow_failures{instance="s2", workflow="backup"}', values: 1x3 0x25 12x30}
+      - {series: 'provisionr_workflow_active_runs{workflow="backup", state="paused"}', values: 1x9 0x19 1x30}
+      - {series: 'provisionr_workflow_active_runs{workflow="backup", state="running"}', values: 1x60}
+      - {series: 'provisionr_notification_target_failing{target="https://chat"}', values: _x30 1x30}
       - {series: 'provisionr_machine_agent_up', values: 0x4 1x24 0x30}
       - {series: 'provisionr_machine_clock_offset_seconds', values: -2x60}
       - {series: 'provisionr_machine_round_trip_seconds', values: 4x29 0x30}
@@ -46,6 +51,9 @@ tests:
           - {labels: '{alertname="ProvisionrMachinesFailing"}', value: 1}
           - {labels: '{alertname="ProvisionrPoolDegraded"}', value: 1}
           - {labels: '{alertname="ProvisionrDiskFillingUp"}', value: 1}
+          - {labels: '{alertname="ProvisionrWorkflowFailing"}', value: 1}
+          - {labels: '{alertname="ProvisionrRunPaused"}', value: 1}
+          - {labels: '{alertname="ProvisionrNotificationsFailing"}', value: 1}
           - {labels: '{alertname="ProvisionrAgentDown"}', value: 1}
           - {labels: '{alertname="ProvisionrClockSkew"}', value: 1}
           - {labels: '{alertname="ProvisionrDiskAlmostFull"}', value: 1}

@@ -22,6 +22,7 @@ var (
 // notReasons look like reasons to this file, but no event has them.
 var notReasons = []string{
 	"AgentProgram", "CurrentTerm", "DataDir", "LastVoteCand", "LastVoteTerm", "SignIn", "VpnPeer", "WriteResponse",
+	"AdaptiveCard", "RichTextBlock", "TextRun", // Parts of a message to Teams.
 	"PoolReady", // What triggers call RolloutDone.
 	// No machine returns to pending, a token never changes, and the other states are not those of a whole run.
 	"MachinePending", "TokenChanged", "WorkflowPending", "WorkflowSettling", "WorkflowSkipped", "WorkflowUnknown",

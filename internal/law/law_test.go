@@ -113,6 +113,7 @@ func TestOwners(t *testing.T) {
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
 		{"github.com/prometheus", []string{"server/metrics"}},
 		{"go.opentelemetry.io", []string{"server/tracing"}},
+		{"github.com/wneessen/go-mail", []string{"server/notify"}},
 		{"filippo.io/age", []string{"server/backup"}},
 		{module + "server/provider/host", []string{"server/provider", "e2e"}},
 	}

@@ -154,6 +154,8 @@ type Config struct {
 	AuditTrail AuditTrail
 	// LogLevel is the level of Logger. Default: it cannot be changed.
 	LogLevel *slog.LevelVar
+	// TestNotice sends a test notice to this server's targets, in the name of a user. Default: there are none.
+	TestNotice func(ctx context.Context, by string) *provisionrv1.SendTestNoticeResponse
 	// Boot serves /boot/. Default: not found.
 	Boot http.Handler
 	// Console returns the handler of all other paths. Its argument calls the API as the session in a call's context. Default: not found.

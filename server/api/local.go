@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 )
 
 // The calls in this file concern only the server that answers them, so they work without a leader.
@@ -60,4 +61,11 @@ func (s *clusterService) SetLogLevel(_ context.Context, req *provisionrv1.SetLog
 		return nil, errs.New(errs.Invalid, "cannot set the log level: %w", err).WithHint("use debug, info, warn or error")
 	}
 	return &provisionrv1.SetLogLevelResponse{Previous: strings.ToLower(previous.String())}, nil
+}
+
+func (s *clusterService) SendTestNotice(ctx context.Context, _ *provisionrv1.SendTestNoticeRequest) (*provisionrv1.SendTestNoticeResponse, error) {
+	if s.TestNotice == nil {
+		return &provisionrv1.SendTestNoticeResponse{}, nil
+	}
+	return s.TestNotice(ctx, auth.CallerOf(ctx).GetName()), nil
 }

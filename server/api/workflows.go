@@ -16,6 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/rest"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
@@ -78,6 +79,9 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run), Plan: plan}, nil
 	}
 	start.Run.Key, start.Secrets = key, secrets
+	if rest.IsWebhook(ctx) { // Nobody watches such a run, so its failure is the workflow's.
+		start.Run.Cause = "a webhook of " + start.Run.GetStarter().GetName()
+	}
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
 	started := err == nil
 	if !started && !errs.Is(err, errs.Exists) {
@@ -236,6 +240,10 @@ func (s *workflowService) operableRun(ctx context.Context, name string) (*provis
 		return nil, err
 	}
 	run := snapshot.Run(name)
+	if run == nil && snapshot.Workflow(name) != nil {
+		return nil, errs.New(errs.NotFound, "%s is a workflow, not a run", name).
+			WithHint("`provisionr workflow runs --workflow %s` lists its runs; `workflow suspend` and `unsuspend` act on its schedules", name)
+	}
 	if run == nil {
 		return nil, runNotFound(name)
 	}

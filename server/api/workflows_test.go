@@ -48,6 +48,12 @@ func TestWorkflowsOverREST(t *testing.T) {
 	if _, data := c.request(client, http.MethodPost, "/v1/workflows/patch:webhook", alert); !strings.Contains(string(data), `"patch-2"`) {
 		t.Errorf("a webhook must ignore its body: %s", data)
 	}
+	if _, data := c.request(client, http.MethodGet, "/v1/workflow-runs", ""); strings.Count(string(data), "a webhook of ops") != 1 {
+		t.Errorf("only the run of the webhook must have it as its cause: %s", data)
+	}
+	if _, data := c.request(client, http.MethodPost, "/v1/workflows/patch-1:steer", `{"action": "suspend"}`); !strings.Contains(string(data), "is a run") {
+		t.Errorf("suspending a run: %s", data)
+	}
 	if _, data := c.request(client, http.MethodPost, "/v1/workflows/patch:webhook?parameters[colour]=red", alert); !strings.Contains(string(data), "no parameter") {
 		t.Errorf("a webhook must read parameters from its query: %s", data)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/notify"
 )
 
 const (
@@ -32,13 +34,14 @@ type concern struct {
 	Failure *provisionrv1.SlotFailure
 }
 
-// clusterConcerns returns the concerns that belong to no pool: approvals first, then stopped runs and servers.
-func (r *request) clusterConcerns(ctx context.Context) ([]concern, error) {
+// clusterConcerns returns the concerns that belong to no pool: approvals first, then stopped runs, failing workflows, servers and targets.
+func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Event) ([]concern, error) {
 	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
 		return nil, nil
 	}
 	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Active: true, Limit: maxRuns, Consistency: local})
 	members, errMembers := r.cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+	workflows, errWorkflows := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
 	var approvals, others []concern
 	for _, run := range runs.GetRuns() {
 		c := concern{State: run.GetState(), Detail: run.GetReason(), Since: run.GetSince(), URL: "/runs/" + nameOf(run)}
@@ -50,7 +53,19 @@ func (r *request) clusterConcerns(ctx context.Context) ([]concern, error) {
 			others = append(others, c)
 		}
 	}
-	return slices.Concat(approvals, others, memberConcerns(members.GetMembers())), cmp.Or(errRuns, errMembers)
+	all := slices.Concat(approvals, others, workflowConcerns(workflows.GetWorkflows()), memberConcerns(members.GetMembers()), targetConcerns(events))
+	return all, cmp.Or(errRuns, errMembers, errWorkflows)
+}
+
+// targetConcerns returns the notification targets that fail, and so cannot say so themselves.
+func targetConcerns(events []*provisionrv1.Event) (concerns []concern) {
+	for _, f := range notify.FailingTargets(slices.Values(events), time.Now()) {
+		concerns = append(concerns, concern{
+			State: "failing", Title: "Notifications do not reach " + f.Target, Since: f.Since, URL: "/events?q=" + url.QueryEscape(f.Target),
+			Detail: "Mend it and run " + command("cluster test-notice") + ". Last: " + f.Latest,
+		})
+	}
+	return concerns
 }
 
 func memberConcerns(members []*provisionrv1.MemberStatus) []concern {

@@ -31,7 +31,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
 	machines, errMachines := r.listMachines(ctx, "")
 	events, errEvents := r.listEvents(ctx, "", "")
-	concerns, errConcerns := r.clusterConcerns(ctx)
+	concerns, errConcerns := r.clusterConcerns(ctx, events)
 	if err := cmp.Or(errPools, errMachines, errEvents, errConcerns); err != nil {
 		return nil, err
 	}

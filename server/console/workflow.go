@@ -16,12 +16,13 @@ const recentRuns = 10
 
 // workflowView is the definition of a workflow.
 type workflowView struct {
-	Workflow *provisionrv1.Workflow
-	Role     string
-	Steps    []definedStep
-	Triggers []definedTrigger
-	Runs     []*provisionrv1.WorkflowRun
-	Manifest string
+	Workflow  *provisionrv1.Workflow
+	Role      string
+	Steps     []definedStep
+	Triggers  []definedTrigger
+	Runs      []*provisionrv1.WorkflowRun
+	Manifest  string
+	Attention triggersView
 }
 
 // definedStep is a step as the manifest writes it.
@@ -45,6 +46,7 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	v := workflowView{Workflow: w, Role: state.RoleName(state.RoleOf(w.GetSpec().GetRole())), Runs: runs.GetRuns(), Manifest: string(manifest)}
+	v.Attention = r.triggersOf(w)
 	for _, step := range w.GetSpec().GetSteps() {
 		unnamed := state.ShallowCopy(step)
 		unnamed.Name = ""

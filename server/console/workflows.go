@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -30,6 +31,7 @@ type workflowsView struct {
 type workflowRow struct {
 	*provisionrv1.WorkflowInfo
 	MayStart bool
+	Triggers triggersView
 }
 
 type firing struct {
@@ -45,7 +47,7 @@ func workflowsPage(ctx context.Context, r *request) (*page, error) {
 	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: v.Only, Limit: maxRuns, Consistency: local})
 	var rows []workflowRow
 	for _, info := range list.GetWorkflows() {
-		rows = append(rows, workflowRow{info, r.mayOperate(info.GetWorkflow().GetSpec().GetRole())})
+		rows = append(rows, workflowRow{info, r.mayOperate(info.GetWorkflow().GetSpec().GetRole()), r.triggersOf(info.GetWorkflow())})
 		v.Firings = append(v.Firings, nextFirings(info.GetWorkflow(), time.Now())...)
 	}
 	slices.SortStableFunc(v.Firings, func(a, b firing) int { return a.At.AsTime().Compare(b.At.AsTime()) })
@@ -68,7 +70,7 @@ func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
 		if err != nil {
 			continue // An event trigger has no schedule.
 		}
-		for n, at := 0, times.Next(now); n < maxFirings && !at.IsZero(); n, at = n+1, times.Next(at) {
+		for n, at := 0, triggerstate.Next(w, times, now); n < maxFirings && !at.IsZero(); n, at = n+1, times.Next(at) {
 			firings = append(firings, firing{nameOf(w), trigger.GetSchedule() + " " + trigger.GetTimezone(), timestamppb.New(at)})
 		}
 	}

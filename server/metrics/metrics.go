@@ -60,7 +60,7 @@ func New(c Config) *Metrics {
 	for _, kind := range []errs.Kind{errs.Unauthenticated, errs.Denied, errs.Exhausted} {
 		m.rejected.WithLabelValues(string(kind)) // rate() needs the initial zero.
 	}
-	m.registry.MustRegister(m.calls, m.rejected, m.durations, collector(m.collectServer), collector(m.collectPools),
+	m.registry.MustRegister(m.calls, m.rejected, m.durations, collector(m.collectServer), collector(m.collectPools), collector(m.collectWorkflows),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

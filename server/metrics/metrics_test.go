@@ -63,6 +63,8 @@ func newRig(t *testing.T) *rig {
 	tx := store.Begin()
 	putPool(tx, "web", 1)
 	putPool(tx, "payroll", 2*maxFailing)
+	tx.Put(&provisionrv1.Workflow{Metadata: named("backup"), Status: &provisionrv1.WorkflowStatus{Failure: &provisionrv1.TriggerFailure{Count: 12}}})
+	tx.AddEvent(&provisionrv1.Event{Reason: "NoticeFailed", Message: "https://chat: hello", Time: timestamppb.Now()}, &provisionrv1.Version{Index: 1})
 	tx.Put(&provisionrv1.Member{Metadata: named("s1"), ApiAddress: "s1.example:7443"})
 	tx.Put(&provisionrv1.User{Metadata: named("ann"), Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_VIEWER}})
 	for _, pool := range []string{"", "web"} {
@@ -128,6 +130,7 @@ func TestServerMetrics(t *testing.T) {
 	body := r.get("", "/metrics", http.StatusOK,
 		`pool_machines{phase="degraded",pool="web"} 1`, `pool_machines{phase="ready",pool="web"} 0`, `dns_queries_total 3`,
 		`proof_failed{assumption="clock",machine="web-1",pool="web"} 1`, `server_write_failing{part="audit"} 1`,
+		`workflow_failures{workflow="backup"} 12`, `notification_target_failing{target="https://chat"} 1`,
 		`api_calls_total{method="GetPool",outcome="denied"} 1`, `api_rejected_total{outcome="unauthenticated"} 1`)
 	if n := strings.Count(body, `machine="payroll-`); n != maxFailing {
 		t.Errorf("%d failing machines are named", n)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,9 +26,16 @@ import (
 )
 
 // target counts what it is told, and fails at first.
-type target struct{ failing, calls, told int }
+type target struct {
+	fake
+	failing, calls, told int
+}
 
-func (t *target) String() string { return "test" }
+type fake struct{}
+
+func (fake) String() string             { return "test" }
+func (fake) Describe() (Format, string) { return JSON, "" }
+
 func (t *target) Send(context.Context, Notice) error {
 	if t.calls++; t.calls <= t.failing {
 		return errors.New("away")
@@ -36,13 +44,15 @@ func (t *target) Send(context.Context, Notice) error {
 	return nil
 }
 
-// leads runs a notifier as one leader would, until it has nothing more to do, and returns the events that it left.
-func leads(t *testing.T, store *state.Store, target Target, rollouts ...*provisionrv1.RolloutStatus) []string {
-	t.Helper()
-	machine := fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))
-	n := New(Config{
-		Store: store, Target: target, Rollouts: func(*state.Snapshot) []*provisionrv1.RolloutStatus { return rollouts }, Logger: slog.New(slog.DiscardHandler),
+// sender commits to a store.
+func sender(store *state.Store) Sender {
+	log := slog.New(slog.DiscardHandler)
+	machine, committing := fsm.New(store, fsm.Level, log), new(sync.Mutex)
+	return Sender{
+		Store: store, Console: "https://s1:7443", Logger: log,
 		Commit: func(_ context.Context, c *raftlogv1.Command) error {
+			committing.Lock()
+			defer committing.Unlock()
 			entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Time: timestamppb.Now(), FeatureLevel: fsm.Level, Command: c}}})
 			if err != nil {
 				return err
@@ -50,6 +60,14 @@ func leads(t *testing.T, store *state.Store, target Target, rollouts ...*provisi
 			machine.Apply(store.Read().Version().GetIndex()+1, entry)
 			return nil
 		},
+	}
+}
+
+// leads runs a notifier as one leader would, until it has nothing more to do, and returns the events that it left.
+func leads(t *testing.T, store *state.Store, target Target, rollouts ...*provisionrv1.RolloutStatus) []string {
+	t.Helper()
+	n := New(Config{
+		Sender: sender(store), Target: target, Rollouts: func(*state.Snapshot) []*provisionrv1.RolloutStatus { return rollouts },
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -87,9 +105,11 @@ func TestEachStateIsToldOnce(t *testing.T) {
 }
 
 // inbox keeps the texts that it is sent.
-type inbox struct{ texts []string }
+type inbox struct {
+	fake
+	texts []string
+}
 
-func (*inbox) String() string { return "test" }
 func (i *inbox) Send(_ context.Context, n Notice) error {
 	i.texts = append(i.texts, n.Text())
 	return nil
@@ -140,10 +160,7 @@ func TestWebhook(t *testing.T) {
 		w.WriteHeader(answer)
 	}))
 	defer server.Close()
-	hook, err := Parse(server.URL + "/hooks/secret")
-	if err != nil {
-		t.Fatal(err)
-	}
+	hook := parsed(t, server.URL+"/hooks/secret")
 	if err := hook.Send(t.Context(), notice); err != nil {
 		t.Fatal(err)
 	}
@@ -176,23 +193,20 @@ func TestMail(t *testing.T) {
 	}
 }
 
-func TestParse(t *testing.T) {
-	for text, want := range map[string]string{
-		"https://chat.example.org/hooks/secret": "https://chat.example.org", "mailto:ops@example.org": "mailto:ops@example.org",
-		"ftp://x": "", "https://": "", "mailto:": "", "ops@example.org": "", "%": "",
-	} {
-		target, err := Parse(text)
-		if (err == nil) != (want != "") || err == nil && target.String() != want {
-			t.Errorf("%s: %v, %v", text, target, err)
-		}
-	}
-}
-
 func TestBroadcastRetriesEachTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dead, flaky := &target{failing: attempts}, &target{failing: 2}
-		if err := Broadcast(t.Context(), []Target{dead, flaky}, Notice{Message: "hello"}); err == nil || flaky.told != 1 {
+		w := &Warner{Sender: sender(state.New()), Targets: distinguish([]Target{dead, flaky})}
+		if err := w.TellOfRun(t.Context(), "flow-1", "hello"); err == nil || flaky.told != 1 {
 			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.told)
+		}
+		got := FailingTargets(w.Store.Read().Events(0), time.Now())
+		if len(got) != 1 || got[0].Latest != "a message of run flow-1; not delivered: away" || len(w.targetWarnings(time.Now())) != 1 {
+			t.Errorf("got the failing targets %v, want the dead one", got)
+		}
+		w.Test(t.Context(), "s1", "ann")
+		if got := FailingTargets(w.Store.Read().Events(0), time.Now()); len(got) != 0 {
+			t.Errorf("%v still fails after a successful test", got)
 		}
 	})
 }
@@ -200,7 +214,7 @@ func TestBroadcastRetriesEachTarget(t *testing.T) {
 func TestTargetsWithTheSameNameAreEachNotified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, first, second := state.New(), &target{}, &target{}
-		for _, to := range Distinguish([]Target{first, second}) {
+		for _, to := range distinguish([]Target{first, second}) {
 			leads(t, store, to, &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"})
 		}
 		if first.told != 1 || second.told != 1 {

@@ -36,7 +36,7 @@ func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) 
 		if remembered || time.Since(last.at) < quietFor || n.notified(snapshot, pool, key, since) {
 			continue
 		}
-		n.send(ctx, snapshot, key, silenceNotice(first, len(pools[pool])))
+		n.send(ctx, key, silenceNotice(first, len(pools[pool])))
 		n.told[pool] = told{key, time.Now()}
 	}
 }

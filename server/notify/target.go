@@ -1,44 +1,77 @@
 package notify
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
-	"mime"
-	"net/http"
-	"net/mail"
 	"net/url"
-	"os/exec"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Parse parses a target: an http or https URL to POST to, or mailto:ADDRESS, which uses sendmail(8) on the server's host.
-func Parse(text string) (Target, error) {
-	u, err := url.Parse(text)
-	if err == nil {
-		switch u.Scheme {
-		case "http", "https":
-			if u.Host != "" {
-				return webhook{u: u, client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}, nil
-			}
-		case "mailto":
-			if to, err := mail.ParseAddress(u.Opaque); err == nil {
-				return mailbox{to: to.Address, sendmail: "sendmail"}, nil
-			}
-		}
-	}
-	// The text may hold a secret.
-	return nil, errs.New(errs.Invalid, "invalid notification target").WithHint("give https://HOST/PATH or mailto:NAME@DOMAIN")
+// Format names the kind of message that a target gets.
+type Format string
+
+// The formats. Those of webhooks can precede the scheme of a URL, as in teams+https://.
+const (
+	JSON       Format = "json"
+	Slack      Format = "slack"
+	Teams      Format = "teams"
+	GoogleChat Format = "googlechat"
+	Discord    Format = "discord"
+	Mattermost Format = "mattermost"
+	SMTP       Format = "smtp"
+	Sendmail   Format = "sendmail"
+)
+
+// Target receives notices.
+type Target interface {
+	// Send makes one attempt. An error of the kind Invalid means that another one would fail too.
+	Send(ctx context.Context, n Notice) error
+	// String names the target without its credentials. The name does not contain ": ".
+	String() string
+	// Describe returns the target's format and, if something on this host is likely to keep it from working, what to do about that.
+	Describe() (format Format, obstacle string)
 }
 
-// Distinguish numbers targets whose name repeats, such as two channels of one chat service. A [Notifier] records deliveries by name,
+// Parse parses the values of --notify. Each recipient of a mail becomes a target of its own, so that a wrong address costs the others
+// nothing. Errors do not quote the texts, which may hold secrets.
+func Parse(texts ...string) ([]Target, error) {
+	var all []Target
+	for i, text := range texts {
+		targets, err := parse(text)
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "invalid notification target %d: %w", i+1, err).WithHint("%s", errs.HintOf(err))
+		}
+		all = append(all, targets...)
+	}
+	return distinguish(all), nil
+}
+
+func parse(text string) ([]Target, error) {
+	u, err := url.Parse(text)
+	switch {
+	case err != nil:
+	case u.Scheme == "mailto":
+		return parseMailto(u)
+	case u.Hostname() == "":
+	case u.Scheme == "smtp", u.Scheme == "smtps":
+		return parseSMTP(u)
+	case u.Scheme == "http", u.Scheme == "https":
+		return newWebhook(u, formatOf(u))
+	case strings.HasSuffix(u.Scheme, "+http"), strings.HasSuffix(u.Scheme, "+https"):
+		plus := strings.LastIndexByte(u.Scheme, '+')
+		format := Format(u.Scheme[:plus])
+		u.Scheme = u.Scheme[plus+1:]
+		return newWebhook(u, format)
+	}
+	return nil, errs.New(errs.Invalid, "it is not a URL of a known kind").
+		WithHint("give https://HOST/PATH, smtp://HOST?from=ADDRESS&to=ADDRESS or mailto:ADDRESS")
+}
+
+// distinguish numbers targets whose name repeats, such as two channels of one chat service. A [Notifier] records deliveries by name,
 // and would otherwise skip a notice that only the other target has received.
-func Distinguish(targets []Target) (distinct []Target) {
+func distinguish(targets []Target) (distinct []Target) {
 	seen := map[string]int{}
 	for _, t := range targets {
 		name := t.String()
@@ -56,68 +89,3 @@ type numbered struct {
 }
 
 func (t numbered) String() string { return fmt.Sprintf("%s (%d)", t.Target, t.n) }
-
-// webhook posts JSON. Chat services show its field text; the others are for programs.
-type webhook struct {
-	u      *url.URL
-	client *http.Client
-}
-
-// String omits the path, which is the credential in many chat services.
-func (w webhook) String() string { return w.u.Scheme + "://" + w.u.Host }
-
-type body struct {
-	Text       string   `json:"text"`
-	Cluster    string   `json:"cluster"`
-	Pool       string   `json:"pool"`
-	Generation uint64   `json:"generation"`
-	State      string   `json:"state"`
-	Reason     string   `json:"reason"`
-	Next       string   `json:"next"`
-	Commands   []string `json:"commands"`
-}
-
-func (w webhook) Send(ctx context.Context, n Notice) error {
-	b := body{Text: n.Text(), Cluster: n.Cluster, Pool: n.Pool, Generation: n.Generation, State: n.State, Reason: n.Reason, Next: n.Next, Commands: []string{}}
-	for _, r := range n.Remedies {
-		b.Commands = append(b.Commands, r.GetCommand())
-	}
-	data, err := json.Marshal(b)
-	if err != nil {
-		return errs.New(errs.Internal, "cannot encode a notice: %w", err)
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.u.String(), bytes.NewReader(data))
-	if err != nil {
-		return errs.New(errs.Invalid, "cannot call %s", w)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := w.client.Do(req)
-	if err != nil {
-		if inner, ok := err.(*url.Error); ok {
-			err = inner.Err // The outer one has the whole URL.
-		}
-		return errs.New(errs.Unavailable, "cannot call %s: %w", w, err)
-	}
-	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // So that the connection can be used again.
-	if resp.StatusCode/100 != 2 {
-		return errs.New(errs.Unavailable, "%s answered %s", w, resp.Status)
-	}
-	return nil
-}
-
-// mailbox sends mail through the host's sendmail.
-type mailbox struct{ to, sendmail string }
-
-func (m mailbox) String() string { return "mailto:" + m.to }
-
-func (m mailbox) Send(ctx context.Context, n Notice) error {
-	message := "To: " + m.to + "\r\nSubject: " + mime.QEncoding.Encode("utf-8", cmp.Or(n.Subject, "pool "+n.Pool+" is "+n.State)) +
-		"\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\nAuto-Submitted: auto-generated\r\n\r\n" + strings.ReplaceAll(n.Text(), "\n", "\r\n")
-	cmd := exec.CommandContext(ctx, m.sendmail, "-i", "--", m.to)
-	cmd.Stdin = strings.NewReader(message)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return errs.New(errs.Unavailable, "sendmail did not accept the mail to %s: %w: %s", m.to, err, bytes.TrimSpace(out))
-	}
-	return nil
-}

@@ -1,16 +1,14 @@
 package notify
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -30,17 +28,14 @@ type warning struct{ reason, message string }
 
 // Warner tells operators what concerns the cluster as a whole. All fields are required, but Targets may be empty.
 type Warner struct {
-	Store   *state.Store
+	Sender
 	Targets []Target
 	// Authorities returns the trusted authorities, and Members the status of every server.
 	Authorities func() []*provisionrv1.AuthorityStatus
 	Members     func(context.Context) ([]*provisionrv1.MemberStatus, error)
-	// Commit applies a command.
-	Commit func(ctx context.Context, command *raftlogv1.Command) error
-	Logger *slog.Logger
 }
 
-// Run reports expiring credentials and unhealthy servers until ctx ends. Only the leader may call it.
+// Run reports expiring credentials, unhealthy servers and failing targets until ctx ends. Only the leader may call it.
 func (w *Warner) Run(ctx context.Context) error {
 	tick := time.NewTicker(warningInterval)
 	defer tick.Stop()
@@ -54,10 +49,21 @@ func (w *Warner) Run(ctx context.Context) error {
 		if members, err := w.Members(ctx); err == nil {
 			warnings = append(warnings, memberWarnings(members, time.Now())...)
 		}
-		for _, found := range warnings {
+		for _, found := range append(warnings, w.targetWarnings(time.Now())...) {
 			w.Raise(ctx, found.reason, found.message)
 		}
 	}
+}
+
+// targetWarnings lets the other targets hear of one that fails.
+func (w *Warner) targetWarnings(now time.Time) (all []warning) {
+	for _, f := range FailingTargets(w.Store.Read().Events(0), now) {
+		if slices.ContainsFunc(w.Targets, func(t Target) bool { return t.String() == f.Target }) {
+			all = append(all, warning{"NoticesFailing",
+				"a notification did not reach " + f.Target + "; `provisionr cluster test-notice` shows whether it works now"})
+		}
+	}
+	return all
 }
 
 func expiresSoon(expiry *timestamppb.Timestamp, now time.Time) bool {
@@ -109,19 +115,9 @@ func (w *Warner) Raise(ctx context.Context, reason, message string) {
 		}
 	}
 	w.Logger.Warn("the cluster needs attention", "reason", reason, "message", message)
-	err := w.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
-		Event: &provisionrv1.Event{Reason: reason, Message: message, Warning: true},
-	}}})
-	if err == nil {
-		err = w.Tell(ctx, reason, message)
+	if err := w.commitEvent(ctx, &provisionrv1.Event{Reason: reason, Message: message, Warning: true}); err == nil {
+		_ = w.broadcast(ctx, reason, Notice{Subject: reason, Message: message}) // Each failure is an event.
+	} else if ctx.Err() == nil {
+		w.Logger.Warn("cannot record a warning", "reason", reason, "err", err)
 	}
-	if err != nil && ctx.Err() == nil {
-		w.Logger.Warn("cannot deliver a warning", "reason", reason, "err", err)
-	}
-}
-
-// Tell sends a message to every target.
-func (w *Warner) Tell(ctx context.Context, subject, text string) error {
-	name := cmp.Or(w.Store.Read().Cluster().GetName(), "provisionr")
-	return Broadcast(ctx, w.Targets, Notice{Cluster: name, Subject: subject, Message: text})
 }

@@ -15,9 +15,10 @@ import (
 )
 
 // stallingTarget never answers its first notice.
-type stallingTarget struct{ calls int }
-
-func (*stallingTarget) String() string { return "stalling" }
+type stallingTarget struct {
+	fake
+	calls int
+}
 
 func (s *stallingTarget) Send(ctx context.Context, _ Notice) error {
 	if s.calls++; s.calls == 1 {
@@ -30,8 +31,8 @@ func TestStalledNotificationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		w := &Warner{Store: state.New(), Targets: []Target{&stallingTarget{}}}
-		if err := w.Tell(ctx, "BackupFailing", "backups fail"); err != nil {
+		w := &Warner{Sender: sender(state.New()), Targets: []Target{&stallingTarget{}}}
+		if err := w.TellOfRun(ctx, "flow-1", "hello"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -61,4 +62,18 @@ func TestWhatIsWarnedAbout(t *testing.T) {
 	if !slices.EqualFunc(got, want, func(w warning, part string) bool { return strings.Contains(w.message, part) }) {
 		t.Errorf("warnings %q, want %q", got, want)
 	}
+}
+
+func TestDataKeyFaultIsToldOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, to := state.New(), &inbox{}
+		if err := sender(store).commitEvent(t.Context(), &provisionrv1.Event{Reason: "DataKeyFault", Message: "no key"}); err != nil {
+			t.Fatal(err)
+		}
+		leads(t, store, to)
+		leads(t, store, to)
+		if want := []string{"provisionr: no key\n"}; !slices.Equal(to.texts, want) {
+			t.Errorf("got %q, want %q", to.texts, want)
+		}
+	})
 }

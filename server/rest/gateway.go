@@ -114,6 +114,12 @@ func validText(u *url.URL) bool {
 	return err == nil && utf8.ValidString(query) && utf8.ValidString(u.Path)
 }
 
+// IsWebhook reports whether a call arrived at a route that ends in :webhook.
+func IsWebhook(ctx context.Context) bool {
+	pattern, _ := runtime.HTTPPathPattern(ctx)
+	return strings.HasSuffix(pattern, ":webhook")
+}
+
 // withMetadata passes headers on as gRPC metadata.
 func withMetadata(r *http.Request, headers []string) *http.Request {
 	md := metadata.MD{}

@@ -66,12 +66,7 @@ func persist(ctx context.Context, call func() error) error {
 type notify string
 
 func (n notify) execute(ctx context.Context, x *executor) outcome {
-	name := x.run.GetMetadata().GetName()
-	err := x.Notify(ctx, "run "+name, string(n))
-	if err != nil && ctx.Err() == nil {
-		x.Logger.Warn("cannot send a notification", "run", name, "error", err)
-	}
-	out := outcomeOf(err)
+	out := outcomeOf(x.Notify(ctx, x.run.GetMetadata().GetName(), string(n)))
 	out.output = clip(string(n))
 	return out
 }

@@ -53,8 +53,8 @@ type Config struct {
 	Actor        Actor
 	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
-	// Notify sends a message to every notification target.
-	Notify func(ctx context.Context, subject, text string) error
+	// Notify sends a message of a run to every notification target, and records the results.
+	Notify func(ctx context.Context, run, text string) error
 	// Transport carries the requests of call and rundeck steps. Default: one that never repeats a request.
 	Transport http.RoundTripper
 	Logger    *slog.Logger

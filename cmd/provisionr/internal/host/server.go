@@ -24,7 +24,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-const notifyUsage = "where to send warnings and notices of halted or waiting changes: https://HOST/PATH for a webhook, or mailto:NAME@DOMAIN"
+const notifyUsage = "where to send notices of what needs a person: https://HOST/PATH for a webhook or chat service, " +
+	"smtp://[USER@]HOST?from=ADDRESS&to=ADDRESS, or mailto:ADDRESS for sendmail"
 
 // minRemoveDeadAfter is longer than a host normally takes to reboot.
 const minRemoveDeadAfter = 10 * time.Minute
@@ -187,10 +188,8 @@ func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 	if f.backup.Destination != "" || len(f.backup.Recipients) > 0 {
 		c.Backup = &f.backup
 	}
-	for _, target := range f.notify {
-		if _, err := notify.Parse(target); err != nil {
-			return c, err
-		}
+	if _, err := notify.Parse(f.notify...); err != nil {
+		return c, err
 	}
 	for _, l := range f.listen {
 		addr, err := netip.ParseAddr(l)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
@@ -33,7 +34,7 @@ func newWorkflowList(o *session.Options) *cobra.Command {
 			known := map[string]bool{}
 			for _, w := range r.GetWorkflows() {
 				known[w.GetWorkflow().GetMetadata().GetName()] = true
-				next := localMinute(w.GetNext().AsTime())
+				next := nextCell(w.GetWorkflow(), w.GetNext().AsTime())
 				t.Add(w.GetWorkflow().GetMetadata().GetName(), render.OrDash(w.GetLast()), render.StateCell(w.GetLastState()), next, render.Clean(w.GetWorkflow().GetSpec().GetDescription()))
 			}
 			shipped, err := workflows.All()
@@ -45,7 +46,7 @@ func newWorkflowList(o *session.Options) *cobra.Command {
 					t.Add(w.Name, "-", "not installed", "-", w.Description)
 				}
 			}
-			return t.Write(o.Streams.Out, render.Colours(o.Streams.Out))
+			return printWorkflows(o.Streams, t, r.GetWorkflows())
 		}),
 	}
 }
@@ -73,14 +74,15 @@ func newWorkflowTriggers(o *session.Options) *cobra.Command {
 					last[int(f.GetTrigger())] = f
 				}
 				for i, trigger := range w.GetSpec().GetTriggers() {
-					what, next := trigger.GetEvent(), "-"
+					what, next := trigger.GetEvent(), render.Cell{Text: "-"}
 					if times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone()); err == nil {
-						what, next = trigger.GetSchedule()+" "+cmp.Or(trigger.GetTimezone(), "UTC"), localMinute(times.Next(time.Now()))
+						what = trigger.GetSchedule() + " " + cmp.Or(trigger.GetTimezone(), "UTC")
+						next = nextCell(w, triggerstate.Next(w, times, time.Now()))
 					}
 					t.Add(w.GetMetadata().GetName(), render.Clean(what), render.OrDash(trigger.GetPool()), localMinute(last[i].GetTime().AsTime()), render.OrDash(last[i].GetRun()), next)
 				}
 			}
-			return t.Write(o.Streams.Out, render.Colours(o.Streams.Out))
+			return printWorkflows(o.Streams, t, r.GetWorkflows())
 		}),
 	}
 }

@@ -19,6 +19,7 @@ the servers was lost while the run continues.`
 func New(o *session.Options) *cobra.Command {
 	c := session.Group("workflow", "Run, approve and inspect workflows",
 		newWorkflowList(o), newWorkflowTriggers(o), newWorkflowInstall(o), newWorkflowDelete(o),
+		newWorkflowSuspend(o), newWorkflowUnsuspend(o), newWorkflowAcknowledge(o),
 		newWorkflowRun(o), newWorkflowRuns(o), newWorkflowShow(o), newWorkflowLogs(o), newWorkflowFiles(o),
 		newWorkflowAnswer(o, true), newWorkflowAnswer(o, false),
 		newWorkflowSteer(o, "pause", "Pause a run; machines that have started finish their steps"),

@@ -1,0 +1,98 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/triggerstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// triggersView is what is unusual about a workflow's triggers, and what the caller can do about them.
+type triggersView struct {
+	Workflow                     string
+	Failure                      *provisionrv1.TriggerFailure
+	Headline, Detail, Suspension string
+	Actions                      []link
+}
+
+func (r *request) triggersOf(w *provisionrv1.Workflow) triggersView {
+	v := triggersView{Workflow: nameOf(w), Failure: w.GetStatus().GetFailure()}
+	offer := func(text, verb string) {
+		if r.mayOperate(w.GetSpec().GetRole()) {
+			v.Actions = append(v.Actions, link{Text: text, URL: "/workflows/" + nameOf(w) + "/" + verb})
+		}
+	}
+	if v.Failure != nil {
+		v.Headline, v.Detail = triggerstate.Headline(v.Failure), triggerstate.Detail(v.Failure)
+		offer("Acknowledge", "acknowledge")
+	}
+	if s := triggerstate.Suspension(w, time.Now()); s != nil {
+		v.Suspension = triggerstate.DescribeSuspension(s)
+		offer("Unsuspend", "unsuspend")
+	} else if triggerstate.HasSchedule(w) {
+		offer("Suspend", "suspend")
+	}
+	return v
+}
+
+// workflowConcerns returns the workflows whose triggered runs fail.
+func workflowConcerns(workflows []*provisionrv1.WorkflowInfo) (concerns []concern) {
+	for _, info := range workflows {
+		if name, f := nameOf(info.GetWorkflow()), info.GetWorkflow().GetStatus().GetFailure(); f != nil {
+			concerns = append(concerns, concern{
+				State: "failing", Title: "Workflow " + name + " " + triggerstate.Headline(f), Detail: triggerstate.Detail(f),
+				Since: f.GetSince(), URL: workflowLink(name).URL,
+			})
+		}
+	}
+	return concerns
+}
+
+// steerWorkflow returns the console's form for an action of SteerWorkflow. verb is its name on the command line.
+func steerWorkflow(steering, verb, label string, effects ...string) action {
+	propose := func(ctx context.Context, r *request) (*proposal, error) {
+		w, err := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
+		if err != nil {
+			return nil, err
+		}
+		form := &proposal{
+			method: provisionrv1.WorkflowService_SteerWorkflow_FullMethodName, title: label + " " + nameOf(w),
+			parents: append(workflowParents(), workflowLink(nameOf(w))),
+			command: command("workflow "+verb, nameOf(w)), Effects: effects, Fields: reasonField(), Button: label,
+		}
+		if steering == triggerstate.Suspend {
+			form.Fields = append(form.Fields, field{Name: "for", Label: "For", Help: "Optional, such as 90m or 48h. Otherwise until you end it."})
+		}
+		return form, nil
+	}
+	perform := func(ctx context.Context, r *request) (*page, error) {
+		req := &provisionrv1.SteerWorkflowRequest{Name: r.name(), Action: steering, Reason: r.FormValue("reason"), RequestId: r.requestID()}
+		if text := r.FormValue("for"); text != "" {
+			d, err := time.ParseDuration(text)
+			if err != nil {
+				return nil, errs.New(errs.Invalid, "%q is not a duration", text).WithHint("give minutes or hours, such as 90m or 48h")
+			}
+			req.Duration = durationpb.New(d)
+		}
+		_, err := r.workflows.SteerWorkflow(ctx, req)
+		return done(workflowLink(r.name()).URL, ""), err
+	}
+	return action{propose, perform}
+}
+
+func suspendAction() action {
+	return steerWorkflow(triggerstate.Suspend, "suspend", "Suspend",
+		"its schedules start no runs, and their times are not made up for", "active runs continue; events, webhooks and people still start it")
+}
+
+func unsuspendAction() action {
+	return steerWorkflow(triggerstate.Resume, "unsuspend", "Unsuspend", "its schedules start runs again, from their next time on")
+}
+
+func acknowledgeAction() action {
+	return steerWorkflow(triggerstate.Acknowledge, "acknowledge", "Acknowledge", "the workflow needs no person until it fails again")
+}

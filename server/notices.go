@@ -1,0 +1,44 @@
+package server
+
+import (
+	"context"
+	"net"
+	"strconv"
+
+	"golang.org/x/sync/errgroup"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api"
+	"github.com/provisionr/provisionr/server/notify"
+)
+
+// newWarner parses the notification targets, and logs what is likely to keep one from working.
+func (s *Server) newWarner() (*notify.Warner, error) {
+	targets, err := notify.Parse(s.config.Notify...)
+	if err != nil {
+		return nil, err
+	}
+	log := s.config.Logger.With("part", "notify")
+	for _, t := range targets {
+		if _, obstacle := t.Describe(); obstacle != "" {
+			log.Warn("notifications are unlikely to arrive", "target", t.String(), "reason", obstacle)
+		}
+	}
+	console := "https://" + net.JoinHostPort(s.config.Advertise, strconv.Itoa(int(s.config.Ports.API)))
+	return &notify.Warner{
+		Sender:  notify.Sender{Store: s.store, Console: console, Commit: s.member.Commit, Logger: log},
+		Targets: targets, Authorities: s.ca.Authorities, Members: membership{s.node, s}.Members,
+	}, nil
+}
+
+// startNotices tells each target what needs an operator, while this member leads.
+func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
+	for _, target := range s.warner.Targets {
+		notifier := notify.New(notify.Config{Sender: s.warner.Sender, Target: target, Rollouts: api.Rollouts})
+		group.Go(func() error { return s.node.LeaderLoop(ctx, notifier.Run) })
+	}
+}
+
+func (s *Server) testNotice(ctx context.Context, by string) *provisionrv1.SendTestNoticeResponse {
+	return &provisionrv1.SendTestNoticeResponse{Server: s.config.Name, Deliveries: s.warner.Test(ctx, s.config.Name, by)}
+}

@@ -1,0 +1,134 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+const (
+	// maxAnswer bounds what is read of an answer, and maxRefusal what an error quotes of it, in bytes.
+	maxAnswer, maxRefusal = 64 << 10, 300
+	// minCredential is the length from which a part of a URL may be its credential.
+	minCredential = 12
+)
+
+// webhook posts JSON.
+type webhook struct {
+	u      *url.URL
+	format Format
+	client *http.Client
+}
+
+func newWebhook(u *url.URL, format Format) ([]Target, error) {
+	if _, known := chatOf(format); !known && format != JSON {
+		return nil, errs.New(errs.Invalid, "there is no such format").WithHint("use json, slack, teams, googlechat, discord or mattermost")
+	}
+	if query := u.Query(); format == Discord {
+		query.Set("wait", "true") // Otherwise Discord reports success for a message that it does not save.
+		u.RawQuery = query.Encode()
+	}
+	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return []Target{webhook{u, format, client}}, nil
+}
+
+// String omits the path and the query, which are the credential in chat services.
+func (w webhook) String() string { return w.u.Scheme + "://" + w.u.Host }
+
+func (w webhook) Describe() (Format, string) { return w.format, "" }
+
+// body is the format JSON. Its field text is for people; the others are for programs.
+type body struct {
+	Text       string   `json:"text"`
+	Cluster    string   `json:"cluster"`
+	Pool       string   `json:"pool"`
+	Generation uint64   `json:"generation"`
+	State      string   `json:"state"`
+	Reason     string   `json:"reason"`
+	Next       string   `json:"next"`
+	Commands   []string `json:"commands"`
+	Workflow   string   `json:"workflow,omitempty"`
+	Run        string   `json:"run,omitempty"`
+	URL        string   `json:"url,omitempty"`
+}
+
+func (w webhook) encode(n Notice) []byte {
+	if c, ok := chatOf(w.format); ok {
+		return c.encode(n)
+	}
+	b := body{
+		Text: n.Text(), Cluster: n.Cluster, Pool: n.Pool, Generation: n.Generation, State: n.State, Reason: n.Reason, Next: n.Next,
+		Commands: []string{}, Workflow: n.Workflow, Run: n.Run, URL: n.URL,
+	}
+	for _, r := range n.Remedies {
+		b.Commands = append(b.Commands, r.GetCommand())
+	}
+	return marshal(b)
+}
+
+func (w webhook) Send(ctx context.Context, n Notice) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.u.String(), bytes.NewReader(w.encode(n)))
+	if err != nil {
+		return errs.New(errs.Invalid, "cannot call %s", w)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := w.client.Do(req)
+	if err != nil {
+		if outer, ok := errors.AsType[*url.Error](err); ok {
+			err = outer.Err // The outer one has the whole URL.
+		}
+		return errs.New(errs.Unavailable, "cannot call %s: %w", w, err)
+	}
+	defer resp.Body.Close()
+	answer, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer)) // The status decides.
+	code := resp.StatusCode
+	if code/100 == 2 {
+		return nil
+	}
+	refusal := strings.TrimSuffix(w.quote(resp.Status+": "+string(answer)), ":")
+	if code >= 500 || code == http.StatusRequestTimeout || code == http.StatusTooManyRequests {
+		return busy{errs.New(errs.Unavailable, "%s answered %s", w, refusal), askedWait(resp.Header.Get("Retry-After"))}
+	}
+	return errs.New(errs.Invalid, "%s answered %s", w, refusal).
+		WithHint("check the URL; if it belongs to a chat service, name its format, as in teams+https://HOST/PATH")
+}
+
+// quote returns the start of an answer as one line, without the parts of the URL that it may repeat.
+func (w webhook) quote(answer string) string {
+	password, _ := w.u.User.Password()
+	for _, whole := range []string{w.u.RawQuery, w.u.EscapedPath(), w.u.Path, password} {
+		if len(whole) > 1 {
+			answer = strings.ReplaceAll(answer, whole, "[hidden]")
+		}
+	}
+	parts := strings.Split(w.u.Path, "/")
+	for _, values := range w.u.Query() {
+		parts = append(parts, values...)
+	}
+	for _, part := range parts {
+		if len(part) >= minCredential {
+			answer = strings.NewReplacer(part, "[hidden]", url.QueryEscape(part), "[hidden]").Replace(answer)
+		}
+	}
+	return text.Clip(oneLine(answer), maxRefusal)
+}
+
+// askedWait reads the header Retry-After (RFC 9110, section 10.2.3). Discord gives fractions of a second.
+func askedWait(header string) time.Duration {
+	if seconds, err := strconv.ParseFloat(header, 64); err == nil && seconds > 0 {
+		return time.Duration(min(seconds, maxWait.Seconds()) * float64(time.Second))
+	}
+	if at, err := http.ParseTime(header); err == nil {
+		return min(time.Until(at), maxWait)
+	}
+	return 0
+}
