@@ -64,6 +64,9 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 	if err != nil {
 		return nil, err
 	}
+	if err := prepare(ctx, objects); err != nil {
+		return nil, err
+	}
 	for _, o := range objects {
 		if m := spec.Metadata(o); m.GetVersion() == nil {
 			m.Version = seen[workflow.NameOf(o)]

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -16,7 +17,7 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 		return nil, err
 	}
 	s, caller, now := &manifestService{base: a.base}, auth.CallerOf(ctx), a.base.State.Read()
-	if err := mayApply(caller, p.Objects); err != nil {
+	if err := cmp.Or(prepare(ctx, p.Objects), mayApply(caller, p.Objects)); err != nil {
 		return nil, err
 	}
 	before := now

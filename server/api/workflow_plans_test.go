@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -51,5 +52,19 @@ func TestViewersDoNotSeePlans(t *testing.T) {
 		if code != http.StatusOK || strings.Contains(string(data), "confidential") != test.sees {
 			t.Errorf("%+v got %d: %s", test, code, data)
 		}
+	}
+}
+
+func TestApplyStepHasTheDefaultsOfApply(t *testing.T) {
+	c := newCluster(t)
+	c.user("ops", operator)
+	ops := c.web(c.cert(pki.User, "ops"))
+	const spec = `"metadata": {"name": "web"}, "spec": {"size": 0, "os": {"distribution": "debian", "release": "12"}}`
+	manifest := strconv.Quote(`{"apiVersion": "provisionr/v1", "kind": "Pool", ` + spec + `}`)
+	c.request(ops, http.MethodPost, "/v1/apply", `{"objects": [{"pool": {`+spec+`}},
+		{"workflow": {"metadata": {"name": "same"}, "spec": {"steps": [{"name": "apply", "apply": `+manifest+`}]}}}]}`)
+	_, data := c.request(ops, http.MethodPost, "/v1/workflows/same:run", `{"dryRun": true}`)
+	if !strings.Contains(string(data), `"none"`) {
+		t.Errorf("got %s, want no change", data)
 	}
 }

@@ -193,5 +193,6 @@ func (s *stepDraft) callable(name string) *provisionrv1.Workflow {
 	if err != nil {
 		return nil
 	}
+	spec.Default(objects[0])
 	return objects[0].GetWorkflow()
 }
