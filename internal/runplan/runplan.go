@@ -61,6 +61,26 @@ func Shown(gate *provisionrv1.Gate) string {
 	return ""
 }
 
+// Question returns what a gate asks. In its plan the message has the outputs for which Gate.shown has placeholders.
+func Question(gate *provisionrv1.Gate) string {
+	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) {
+		return plan[0].GetActions()[0].GetText()
+	}
+	return gate.GetShown()[0]
+}
+
+// Ahead returns the plan of a gate without the step that only asks its question.
+func Ahead(gate *provisionrv1.Gate) []*provisionrv1.StepPlan {
+	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) && len(plan[0].GetActions()) == 1 {
+		return plan[1:]
+	}
+	return gate.GetPlan()
+}
+
+func asks(s *provisionrv1.StepPlan) bool {
+	return len(s.GetActions()) > 0 && s.GetActions()[0].GetKind() == "approve"
+}
+
 // Changed names the steps of a plan that an earlier plan did not have in this form.
 func Changed(earlier, plan []*provisionrv1.StepPlan) (names []string) {
 	var known []string

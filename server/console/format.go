@@ -28,6 +28,8 @@ func templateFuncs() template.FuncMap {
 		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
 
+		"ahead":       runplan.Ahead,
+		"question":    runplan.Question,
 		"escaped":     linediff.Visible,
 		"fingerprint": runplan.Shown,
 		"losses":      runplan.Losses,

@@ -38,8 +38,8 @@ func printGate(w io.Writer, gate *provisionrv1.Gate) {
 		fmt.Fprintln(w, runplan.Visible(strings.Join(gate.GetShown(), "\n")))
 		return
 	}
-	planText{w: w}.prose(render.Plain, gate.GetShown()[0])
-	printPlan(w, gate.GetPlan())
+	planText{w: w}.quote(runplan.Question(gate))
+	printPlan(w, runplan.Ahead(gate))
 	fmt.Fprintln(w, "\n"+runplan.Line(gate.GetPlan()))
 }
 
@@ -104,11 +104,15 @@ func (p planText) action(prefix string, a *provisionrv1.PlannedAction) {
 		heading += " (" + a.GetSettings() + ")"
 	}
 	p.prose(render.Plain, heading)
-	for line := range strings.SplitSeq(strings.TrimSuffix(a.GetText(), "\n"), "\n") {
-		fmt.Fprintf(p.w, "%s  | %s\n", p.indent, linediff.Visible(line))
-	}
+	p.nested().quote(a.GetText())
 	for _, variable := range a.GetEnvironment() {
 		fmt.Fprintf(p.w, "%s  with %s\n", p.indent, linediff.Visible(variable))
+	}
+}
+
+func (p planText) quote(text string) {
+	for line := range strings.SplitSeq(strings.TrimSuffix(text, "\n"), "\n") {
+		fmt.Fprintf(p.w, "%s| %s\n", p.indent, linediff.Visible(line))
 	}
 }
 
