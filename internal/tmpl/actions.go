@@ -2,6 +2,7 @@ package tmpl
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,6 +31,24 @@ func (a action) keyword() string {
 	}
 	return a.words[0].text
 }
+
+// escaped returns the text that an action such as {{ "{{" }} prints, or "" for any other action.
+func (a action) escaped() string {
+	if len(a.words) != 1 {
+		return ""
+	}
+	text, _ := strconv.Unquote(a.words[0].text)
+	return text
+}
+
+// escapesForPool reports whether an action prints the beginning of an action, or one that names something of a pool.
+func (a action) escapesForPool() bool {
+	return slices.ContainsFunc(actionsIn(a.escaped()), func(inner action) bool {
+		return !inner.closed || slices.ContainsFunc(inner.words, func(w word) bool { return poolPattern().MatchString(w.text) })
+	})
+}
+
+var poolPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\$?\.(Machine|Pool|Vars)\b|secret$|members$)`) })
 
 var namePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(?:\$[\pL\pN_.]*|[\pL\pN_.]+)`) })
 

@@ -22,10 +22,11 @@ const (
 //	{{ add .Machine.Index .Params.base }}   gives   {{ add .Machine.Index "100" }}
 func (s *Budget) ManifestPieces(text string, dot Run, output Outputs) ([]Piece, error) {
 	actions, shared := actionsIn(text), map[string]bool{}
+	byHand := slices.ContainsFunc(actions, action.escapesForPool)
 	var d *divider
 	for range maxPasses {
 		known := len(shared)
-		d = &divider{text: text, shared: shared}
+		d = &divider{text: text, shared: shared, byHand: byHand}
 		for _, a := range actions {
 			if err := s.take(wordCost * (1 + len(a.words)) * (1 + (len(d.variables)+len(d.blocks))/variablesPerOperation)); err != nil {
 				return nil, positioned(err)
@@ -74,7 +75,9 @@ type variable struct {
 type divider struct {
 	text string
 	// shared has the names of the variables that the pool assigns to. They are the pool's from their declaration on.
-	shared    map[string]bool
+	shared map[string]bool
+	// byHand means that the manifest escapes the pool's actions itself, so {{ "{{ .Name }}" }} may be one of them.
+	byHand    bool
 	blocks    []openBlock
 	variables []variable
 	// defined has the quoted names of the workflow's templates.
@@ -102,6 +105,11 @@ func (d *divider) add(a action) (problem string) {
 		d.copyTo(a.start)
 		d.out.WriteString(ownDelimiter)
 		d.copied += len("{{")
+		// An escape of another program's action becomes a value, which arrives as it is whether or not the pool renders its field.
+		if inner := actionsIn(a.escaped()); !d.byHand && len(inner) > 0 && inner[0].escaped() == "" {
+			d.copyTo(a.words[0].at)
+			d.out.WriteString("and $ ")
+		}
 	} else if problem := d.inline(a); problem != "" {
 		return problem
 	}

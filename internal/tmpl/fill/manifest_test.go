@@ -123,6 +123,20 @@ func TestActionsOfOthersAreLeft(t *testing.T) {
 	checkYAML(t, `k: "{{ secret \"a\" }} {{ .Params.n }}"`, "", `{{ secret "a" }} 3`)
 }
 
+func TestEscapesInAPoolsTemplate(t *testing.T) {
+	for field, want := range map[string]string{
+		`content: '{{ "{{.ID}}" }}'`:            `{{.ID}}`,
+		`template: '{{ "{{.ID}}" }}'`:           `{{ "{{.ID}}" }}`,
+		"template: '{{ `{{ \"{{.ID}}\" }}` }}'": `{{ "{{.ID}}" }}`,
+
+		`template: '{{ "{{ with .Pool }}" }}{{ "{{ .Name }}{{ end }}" }}'`: `{{ with .Pool }}{{ .Name }}{{ end }}`,
+	} {
+		if got, err := manifest("spec: {files: [{"+field+"}]}", ""); !strings.Contains(got, "'"+want+"'") {
+			t.Errorf("%s: got %s, %v, want %s", field, got, err, want)
+		}
+	}
+}
+
 func TestMistakesInAManifest(t *testing.T) {
 	for template, want := range map[string]string{
 		"a: b\nk: {{ .Params.typo }}":                                  `line 2:14: <.Params.typo>: map has no entry`,
