@@ -44,10 +44,17 @@ func (t *Trail) List(query *provisionrv1.ListAuditRecordsRequest) (records []*pr
 func matches(r *provisionrv1.AuditRecord, q *provisionrv1.ListAuditRecordsRequest) bool {
 	at := r.GetTime().AsTime()
 	return !at.Before(q.GetSince().AsTime()) && (q.GetUntil() == nil || at.Before(q.GetUntil().AsTime())) &&
-		slices.Contains([]string{"", r.GetCaller().GetName(), r.GetPerson()}, q.GetUser()) &&
+		madeBy(r, q.GetUser()) &&
 		slices.Contains([]string{"", r.GetOutcome()}, q.GetOutcome()) &&
 		strings.Contains(strings.ToLower(r.GetMethod()), strings.ToLower(q.GetMethod())) &&
 		strings.Contains(r.GetTarget()+"\n"+r.GetCredential()+"\n"+r.GetRemote(), q.GetText())
+}
+
+// madeBy reports whether a name is that of a record's user or person. A person written as "USERNAME (SUBJECT)" has both names.
+func madeBy(r *provisionrv1.AuditRecord, name string) bool {
+	person := r.GetPerson()
+	return slices.Contains([]string{"", r.GetCaller().GetName(), person}, name) ||
+		strings.HasPrefix(person, name+" (") || strings.HasSuffix(person, " ("+name+")")
 }
 
 // Export writes the lines of the trail as they are stored, starting with the UTC day that contains a time.

@@ -6,9 +6,7 @@ import (
 	"golang.org/x/oauth2"
 	"google.golang.org/grpc/peer"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // Issuer returns the URL of the OpenID Connect issuer, or "" if none is configured.
@@ -43,35 +41,7 @@ func (s *Service) admit(ctx context.Context, req *provisionrv1.FinishSignInReque
 	if err != nil {
 		return nil, err
 	}
-	return match(s.config.State(), who, req.GetUser())
-}
-
-// match returns the session of the user that fits a person best, or of the wanted user. Users that name the person come before
-// those that name a group; then the higher role wins, then the first name. A disabled user that names the person blocks the
-// sign-in, because otherwise a group would let them back in.
-func match(snapshot *state.Snapshot, who person, wanted string) (best *provisionrv1.Token, err error) {
-	for _, tier := range []struct {
-		claims   []string
-		personal bool
-	}{{who.own, true}, {who.groups, false}} {
-		for user := range snapshot.Users() {
-			name, role, disabled := user.GetMetadata().GetName(), state.HighestRole(user), user.GetSpec().GetDisabled()
-			for _, claim := range tier.claims {
-				switch {
-				case !state.Admits(user, claim):
-				case disabled && tier.personal:
-					return nil, errs.New(errs.Denied, "cannot sign in as %q: user %s is disabled", who.name, name).WithHint("ask an admin")
-				case !disabled && (wanted == "" || wanted == name) && role > best.GetRole():
-					best = &provisionrv1.Token{User: name, Role: role, Session: &provisionrv1.SessionOrigin{Person: who.name, Claim: claim}}
-				}
-			}
-		}
-		if best != nil {
-			return best, nil
-		}
-	}
-	return nil, errs.New(errs.Denied, "cannot sign in as %q: no user matches", who.name).
-		WithHint("ask an admin to add one of %q, or one of your groups, to spec.oidc of a User; only verified email addresses count", who.own)
+	return choose(s.config.State(), who, req.GetUser())
 }
 
 // BeginSignIn is [Service.Begin] for gRPC clients.

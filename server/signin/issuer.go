@@ -6,10 +6,10 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"errors"
-	"maps"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +25,8 @@ const (
 	// issuerTimeout bounds one request to the issuer, and maxResponse its response in bytes.
 	issuerTimeout = 30 * time.Second
 	maxResponse   = 1 << 20
+	// userInfoTimeout is shorter, because a sign-in may succeed without the answer.
+	userInfoTimeout = 10 * time.Second
 	// maxText bounds text from the issuer in records and errors, in bytes.
 	maxText = 255
 	// minAttempt is the shortest code verifier (RFC 7636 section 4.1).
@@ -94,7 +96,7 @@ func (i *issuer) discover(ctx context.Context, redirectURL string) (*oidc.Provid
 	if provider == nil {
 		var err error
 		if provider, err = oidc.NewProvider(oidc.ClientContext(ctx, i.http), i.Issuer); err != nil {
-			return nil, nil, i.unreachable(err)
+			return nil, nil, i.undiscovered(err)
 		}
 		i.provider.Store(provider)
 	}
@@ -106,6 +108,20 @@ func (i *issuer) discover(ctx context.Context, redirectURL string) (*oidc.Provid
 		ClientID: i.ClientID, ClientSecret: i.ClientSecret, Endpoint: endpoint, RedirectURL: redirectURL,
 		Scopes: append([]string{oidc.ScopeOpenID, "email"}, i.Scopes...),
 	}, nil
+}
+
+// undiscovered explains why the issuer's discovery document is of no use.
+func (i *issuer) undiscovered(err error) error {
+	mismatch, ok := errors.AsType[*oidc.IssuerMismatchError](err)
+	switch {
+	case !ok:
+		return i.unreachable(err)
+	case strings.Contains(mismatch.Discovered, "{tenantid}"):
+		return errs.New(errs.Unsupported, "cannot use the issuer %s: it stands for every tenant of Entra ID", i.Issuer).
+			WithHint("start the servers with your own tenant's issuer: --oidc-issuer https://login.microsoftonline.com/TENANT-ID/v2.0")
+	}
+	return errs.New(errs.Unavailable, "cannot use the issuer %s: it calls itself %q", i.Issuer, text.Clip(mismatch.Discovered, maxText)).
+		WithHint("make --oidc-issuer and the issuer's own URL the same, to the last character")
 }
 
 func (i *issuer) unreachable(err error) error {
@@ -156,7 +172,7 @@ func (i *issuer) identify(ctx context.Context, req *provisionrv1.FinishSignInReq
 	ctx = oidc.ClientContext(ctx, i.http)
 	tokens, err := client.Exchange(ctx, code, oauth2.VerifierOption(req.GetAttempt()))
 	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return person{}, rejected("the issuer refused the code: " + cmp.Or(refusal.ErrorCode, refusal.Response.Status))
+		return person{}, refusedCode(refusal)
 	} else if err != nil {
 		return person{}, i.unreachable(err)
 	}
@@ -165,50 +181,41 @@ func (i *issuer) identify(ctx context.Context, req *provisionrv1.FinishSignInReq
 	if err != nil {
 		return person{}, rejected(err.Error())
 	}
-	var claims map[string]any
-	if id.Nonce != derive("nonce", req.GetAttempt()) || id.Claims(&claims) != nil {
+	who := person{groupsClaim: cmp.Or(i.GroupsClaim, "groups")}
+	if id.Nonce != derive("nonce", req.GetAttempt()) || id.Claims(&who.claims) != nil {
 		return person{}, rejected("the ID token belongs to another sign-in")
 	}
-	groupsClaim := cmp.Or(i.GroupsClaim, "groups")
-	// Strict issuers return these claims only from the UserInfo endpoint (section 5.4).
-	if (claims["email_verified"] == nil || claims[groupsClaim] == nil) && provider.UserInfoEndpoint() != "" {
-		info, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(tokens))
-		var more map[string]any
-		if err != nil || info.Subject != id.Subject || info.Claims(&more) != nil {
-			return person{}, rejected("the issuer's UserInfo endpoint did not describe this person")
-		}
-		if more["email"] != nil && more["email"] != claims["email"] {
-			delete(claims, "email_verified") // It was about the other address.
-		}
-		maps.Copy(claims, more)
+	// Strict issuers return these claims only from the UserInfo endpoint (section 5.4). That of Entra ID has neither.
+	lacking := who.emailUnsettled() || who.claims[who.groupsClaim] == nil
+	if lacking && provider.UserInfoEndpoint() != "" && !who.fromEntra() {
+		var info claims
+		info, who.userInfo = userInfo(ctx, provider, tokens, id.Subject)
+		who.complete(info, who.groupsClaim)
 	}
-	return personOf(id.Subject, claims, groupsClaim), nil
+	return who, nil
 }
 
-// person is somebody whom the issuer has identified.
-type person struct {
-	// name is the verified email address, or else the subject.
-	name string
-	// own and groups are claims in the form that auth.Admits takes.
-	own, groups []string
+func userInfo(ctx context.Context, provider *oidc.Provider, tokens *oauth2.Token, subject string) (claims, error) {
+	ctx, cancel := context.WithTimeout(ctx, userInfoTimeout)
+	defer cancel()
+	answer, err := provider.UserInfo(ctx, oauth2.StaticTokenSource(tokens))
+	if err != nil {
+		// The error has the response's body, in which some issuers repeat the token.
+		return nil, errors.New(strings.ReplaceAll(err.Error(), tokens.AccessToken, "TOKEN"))
+	}
+	var info claims
+	if answer.Subject != subject || answer.Claims(&info) != nil {
+		return nil, errors.New("it described another person")
+	}
+	return info, nil
 }
 
-func personOf(subject string, claims map[string]any, groupsClaim string) person {
-	p := person{name: subject, own: []string{"subject:" + subject}}
-	// Amazon Cognito sends the boolean as a string.
-	verified := claims["email_verified"] == true || claims["email_verified"] == "true"
-	if email, _ := claims["email"].(string); email != "" && verified {
-		p.name, p.own = email, append(p.own, "email:"+email)
+// refusedCode explains an error of the token endpoint (RFC 6749 section 5.2).
+func refusedCode(refusal *oauth2.RetrieveError) error {
+	if code := refusal.ErrorCode; code == "invalid_client" || code == "unauthorized_client" {
+		reason := text.Clip(refusal.ErrorDescription, maxText)
+		return errs.New(errs.Unauthenticated, "cannot sign in: the issuer refused this server: %s %q", code, reason).
+			WithHint("ask an admin to check --oidc-client-id and --oidc-client-secret-file; the secret may have expired")
 	}
-	p.name = text.Clip(p.name, maxText)
-	groups, isList := claims[groupsClaim].([]any)
-	if !isList {
-		groups = []any{claims[groupsClaim]}
-	}
-	for _, group := range groups {
-		if name, ok := group.(string); ok {
-			p.groups = append(p.groups, "group:"+name)
-		}
-	}
-	return p
+	return rejected("the issuer refused the code: " + cmp.Or(refusal.ErrorCode, refusal.Response.Status))
 }

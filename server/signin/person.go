@@ -1,0 +1,162 @@
+package signin
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// maxUsername bounds the readable part of a person's name in bytes, which leaves room for the subject.
+const maxUsername = 100
+
+// claims are what the issuer says about a person.
+type claims map[string]any
+
+func (c claims) text(name string) string {
+	s, _ := c[name].(string)
+	return s
+}
+
+// fromEntra recognises a token of Microsoft Entra ID by its tenant and token IDs. It only chooses hints and spares a request.
+func (c claims) fromEntra() bool { return c["tid"] != nil && c["uti"] != nil }
+
+// emailMark returns the issuer's word on whether the email address is verified, or nil. Entra ID sends no email_verified, but on
+// request xms_edov, "email domain owner verified". Without it, Microsoft warns that the address can be anything, and that
+// preferred_username and upn must not authorise either ("Migrate away from using email claims"). A guest from another tenant brings such
+// an address into a single-tenant application too.
+func (c claims) emailMark() any {
+	if mark := c["email_verified"]; mark != nil {
+		return mark
+	}
+	return c["xms_edov"]
+}
+
+// verifiedEmail returns the address if it is marked as verified. Amazon Cognito and Entra ID may send the mark as a string.
+func (c claims) verifiedEmail() string {
+	if mark := c.emailMark(); mark == true || mark == "true" || mark == "1" {
+		return c.text("email")
+	}
+	return ""
+}
+
+// complete adds what the UserInfo endpoint says and the ID token does not. An address and its mark always come from one source.
+func (c claims) complete(info claims, groupsClaim string) {
+	if c.emailUnsettled() && info.text("email") != "" {
+		c["email"], c["email_verified"], c["xms_edov"] = info["email"], info["email_verified"], nil
+	}
+	for _, name := range []string{groupsClaim, "preferred_username"} {
+		if c[name] == nil {
+			c[name] = info[name]
+		}
+	}
+}
+
+func (c claims) emailUnsettled() bool { return c.text("email") == "" || c.emailMark() == nil }
+
+// overage reports whether the token only points to the groups, as Entra ID does above 200 ("ID token claims reference").
+func (c claims) overage(groupsClaim string) bool {
+	elsewhere, _ := c["_claim_names"].(map[string]any)
+	return c[groupsClaim] == nil && (elsewhere[groupsClaim] != nil || groupsClaim == "groups" && c["hasgroups"] == true)
+}
+
+// name is the verified email address. Without one it is the subject, after a readable name if there is one: people may choose that
+// name themselves, so it never stands alone.
+func (c claims) name() string {
+	if email := c.verifiedEmail(); email != "" {
+		return email
+	}
+	username := cmp.Or(c.text("preferred_username"), c.text("upn"), c.text("email"), c.text("name"))
+	if username == "" || username == c.text("sub") {
+		return c.text("sub")
+	}
+	return fmt.Sprintf("%s (%s)", text.Clip(username, maxUsername), c.text("sub"))
+}
+
+func (c claims) groups(groupsClaim string) (names []string) {
+	groups, isList := c[groupsClaim].([]any)
+	if !isList {
+		groups = []any{c[groupsClaim]}
+	}
+	for _, group := range groups {
+		if name, ok := group.(string); ok {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// person is somebody whom the issuer has identified.
+type person struct {
+	claims
+	groupsClaim string
+	// userInfo is why the UserInfo endpoint could not complete the claims, if it was asked and failed.
+	userInfo error
+}
+
+// String names the person in sessions, the audit trail and errors.
+func (p person) String() string {
+	return text.Clip(strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return '?'
+	}, p.name()), maxText)
+}
+
+// own returns the claims that name the person, in the form that state.Admits takes.
+func (p person) own() []string {
+	own := []string{"subject:" + p.text("sub")}
+	if email := p.verifiedEmail(); email != "" {
+		own = append(own, "email:"+email)
+	}
+	return own
+}
+
+// shared returns the person's groups, in the form that state.Admits takes.
+func (p person) shared() (shared []string) {
+	for _, name := range p.groups(p.groupsClaim) {
+		shared = append(shared, "group:"+name)
+	}
+	return shared
+}
+
+// unmatched is the refusal of a person whom no user lists. It tells what the issuer sent, never what the users list.
+func (p person) unmatched() error {
+	causes := []string{"no user matches"}
+	remedies := []string{fmt.Sprintf("ask an admin to add one of %q to spec.oidc of a User", p.own())}
+	explain := func(cause, remedy string) { causes, remedies = append(causes, cause), append(remedies, remedy) }
+
+	switch email := text.Clip(p.text("email"), maxText); {
+	case p.verifiedEmail() != "":
+	case email == "":
+		causes = append(causes, "the issuer sent no email address")
+	case p.emailMark() == nil && p.fromEntra():
+		explain(fmt.Sprintf("the address %q does not count, because the ID token lacks the claim xms_edov", email),
+			"or to add the optional claim xms_edov to the application's ID token in Entra ID")
+	default:
+		explain(fmt.Sprintf("the address %q does not count, because the issuer does not mark it as verified", email),
+			"or to have the issuer verify the address")
+	}
+
+	switch groups := p.groups(p.groupsClaim); {
+	case p.overage(p.groupsClaim):
+		explain("the issuer left out your groups, as Entra ID does for members of more than 200",
+			"or to have it send only the groups assigned to the application, or to use app roles with --oidc-groups-claim roles")
+	case len(groups) == 0:
+		causes = append(causes, fmt.Sprintf("the issuer sent no groups in the claim %q", p.groupsClaim))
+	default:
+		remedies = append(remedies, fmt.Sprintf("or one of your groups, spelled as in %q", text.Clip(text.Few(groups), 4*maxText)))
+	}
+	return errs.New(errs.Denied, "cannot sign in as %q: %s", p, strings.Join(causes, "; ")).WithHint("%s", strings.Join(remedies, ", "))
+}
+
+// incomplete is the refusal of a person whose user cannot be told without the UserInfo endpoint.
+func (p person) incomplete() error {
+	return errs.New(errs.Unavailable, "cannot sign in as %q: the ID token does not settle your user, and the UserInfo endpoint failed: %q",
+		p, text.Clip(p.userInfo.Error(), maxText)).
+		WithHint("try again, or ask an admin to have the issuer put email, email_verified and %s in the ID token", p.groupsClaim)
+}
