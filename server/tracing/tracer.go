@@ -8,6 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
+	"github.com/go-logr/logr/funcr"
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
@@ -49,13 +52,27 @@ func New(c Config) (*Tracer, error) {
 			WithHint("for example http://127.0.0.1:4318; put credentials in OTEL_EXPORTER_OTLP_HEADERS")
 	}
 	u.Path = cmp.Or(strings.TrimSuffix(u.Path, "/"), "/v1/traces")
+	otel.SetLogger(withoutValues(c.Logger))
 	exporter, err := otlptracehttp.New(context.Background(), otlptracehttp.WithEndpointURL(u.String()))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot export traces: %w", err)
 	}
-	provider := sdk.NewTracerProvider(sdk.WithBatcher(&loggedExporter{SpanExporter: exporter, log: c.Logger}), sdk.WithResource(resource.NewSchemaless(
-		attribute.String("service.name", "provisionr"), attribute.String("service.instance.id", c.Server), attribute.String("service.version", c.Version))))
+	name, _ := resource.Environment().Set().Value("service.name")
+	self := resource.NewSchemaless(
+		attribute.String("service.name", cmp.Or(name.AsString(), "provisionr")),
+		attribute.String("service.instance.id", c.Server),
+		attribute.String("service.version", c.Version),
+	)
+	provider := sdk.NewTracerProvider(sdk.WithBatcher(&loggedExporter{SpanExporter: exporter, log: c.Logger}), sdk.WithResource(self))
 	return &Tracer{config: c, provider: provider, spans: provider.Tracer("provisionr")}, nil
+}
+
+// withoutValues replaces OpenTelemetry's global logger, which prints a malformed OTEL_EXPORTER_OTLP_HEADERS with the credentials in it.
+func withoutValues(log *slog.Logger) logr.Logger {
+	warn := func(_, problem string) {
+		log.Warn("cannot use a setting for traces; check the OTEL_ variables", "problem", problem)
+	}
+	return funcr.New(warn, funcr.Options{RenderArgsHook: func([]any) []any { return nil }})
 }
 
 // Close exports the remaining spans.
@@ -67,7 +84,7 @@ func (t *Tracer) Close() {
 	}
 }
 
-// loggedExporter logs once for each outage of the collector, instead of through OpenTelemetry's global handler.
+// loggedExporter logs the start and the end of each outage of the collector, instead of through OpenTelemetry's global handler.
 type loggedExporter struct {
 	sdk.SpanExporter
 	log     *slog.Logger
@@ -76,8 +93,11 @@ type loggedExporter struct {
 
 func (e *loggedExporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
 	err := e.SpanExporter.ExportSpans(ctx, spans)
-	if err != nil && !e.failing {
-		e.log.Warn("cannot export traces; check --otlp-endpoint", "err", err)
+	switch {
+	case err != nil && !e.failing:
+		e.log.Warn("cannot export traces; check that --otlp-endpoint is the collector's HTTP port, not its gRPC port", "err", err)
+	case err == nil && e.failing:
+		e.log.Info("traces are exported again")
 	}
 	e.failing = err != nil
 	return nil
