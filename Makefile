@@ -188,7 +188,8 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 
 .PHONY: test-long
 test-long: released test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
-	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu
+	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu \
+		test-keycloak test-collector
 
 .PHONY: test-all-race
 test-all-race: ## Run every unit test at full depth under the race detector (long)
@@ -218,6 +219,16 @@ test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed on the
 test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
 	go test -C client/terraform ./...
 	go test -count=1 -tags machine,long -timeout 40m -run TestOpenTofu ./e2e
+
+.PHONY: test-keycloak
+test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)
+	go test -count=1 -tags long -timeout 20m -run TestKeycloak ./cmd/provisionr/internal/host
+
+# The collector is vetted here, because compiling it would slow down lint and with it `make test`.
+.PHONY: test-collector
+test-collector: ## Test traces with a real OpenTelemetry Collector (long)
+	go vet -C tools/collector .
+	go test -count=1 -tags long -timeout 20m -run TestCollector ./cmd/provisionr/internal/host
 
 .PHONY: simulate
 simulate: ## Run the whole system under faults in virtual time: RUNS runs (default 10) of about an hour from SEED

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -39,8 +40,21 @@ func (s *site) shutDown(name string) {
 	}
 }
 
-// login runs a line with `provisionr login` and acts as its browser.
-func (s *site) login(issuer *issuertest.Issuer, person, line string) {
+// loginPage signs a person in at an issuer's page, and returns where the issuer then sends the browser.
+type loginPage interface {
+	SignIn(t testing.TB, page, person string) *url.URL
+}
+
+// login runs a line with `provisionr login`, which must succeed.
+func (s *site) login(issuer loginPage, person, line string) {
+	s.Helper()
+	if said, err := s.tryLogin(issuer, person, line); err != nil {
+		s.Fatalf("login of %s: %s", person, said)
+	}
+}
+
+// tryLogin runs a line with `provisionr login`, acts as its browser, and returns its error messages.
+func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 	s.Helper()
 	cmd := s.shell("exec "+line, "--port", "0", "--no-browser")
 	pipe, err := cmd.StderrPipe()
@@ -58,9 +72,8 @@ func (s *site) login(issuer *issuertest.Issuer, person, line string) {
 		s.Fatal(err)
 	}
 	resp.Body.Close()
-	if rest, _ := io.ReadAll(messages); cmd.Wait() != nil {
-		s.Fatalf("login: %s", rest)
-	}
+	rest, _ := io.ReadAll(messages)
+	return string(rest), cmd.Wait()
 }
 
 // TestTeamSignsInAndOperatesItsPool follows docs/access.md with a real issuer.

@@ -39,23 +39,29 @@ func collectSpans(t *testing.T) (url string, spans <-chan *otlp.Span) {
 	return collector.URL, out
 }
 
-// postTraced makes a REST call as the administrator, within the client's trace.
-func (s *site) postTraced(server, path, body string) {
+// transport trusts the cluster's CA.
+func (s *site) transport() *http.Transport {
 	s.Helper()
-	token := s.run("", "token", "create", "", "--role", "operator")
-	s.shows("get tokens --server 127.0.0.1:"+s.servers[server].flags[1], "operator") // Waits until that server has the token.
 	roots := x509.NewCertPool()
 	if ca, err := os.ReadFile(s.data("s1/admin/ca.pem")); !roots.AppendCertsFromPEM(ca) {
 		s.Fatal("cannot read the CA", err)
 	}
-	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, "https://127.0.0.1:"+s.servers[server].flags[1]+path, strings.NewReader(body))
+	return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+}
+
+// postTraced makes a REST call as the administrator, within the client's trace. It must be answered with the status.
+func (s *site) postTraced(server, path, body string, status int) {
+	s.Helper()
+	token := s.run("", "token", "create", "", "--role", "operator")
+	s.shows("get tokens --server "+s.api(server), "operator") // Waits until that server has the token.
+	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, "https://"+s.api(server)+path, strings.NewReader(body))
 	if err != nil {
 		s.Fatal(err)
 	}
 	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(token))
 	req.Header.Set("Traceparent", "00-"+clientTrace+"-"+clientSpan+"-01")
-	resp, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}).RoundTrip(req)
-	if err != nil || resp.StatusCode != http.StatusOK {
+	resp, err := s.transport().RoundTrip(req)
+	if err != nil || resp.StatusCode != status {
 		s.Fatal(resp, err)
 	}
 	resp.Body.Close()
@@ -69,9 +75,9 @@ func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 	defer s.shutDown("s1")
 	s.add("s2", "--otlp-endpoint", url, "--non-voting")
 	s.run(twoTeams, "apply", "--yes", "-f", "-")
-	s.postTraced("s2", "/v1/pools/web:scale", `{"size": 1}`)
+	s.postTraced("s2", "/v1/pools/web:scale", `{"size": 1}`, http.StatusOK)
 	s.shows("get machines", `web-1 .*ready`)
-	s.postTraced("s2", "/v1/pools/web:verify", `{}`)
+	s.postTraced("s2", "/v1/pools/web:verify", `{}`, http.StatusOK)
 
 	const scale, verify = "provisionr.v1.PoolService/ScalePool", "provisionr.v1.PoolService/VerifyPool"
 	parents := map[string]string{
