@@ -125,6 +125,7 @@ type Agent struct {
 	vitals   *vitals.Monitor
 
 	settling  settling
+	holding   holding
 	watched   watched
 	resources resourceLog
 
@@ -194,7 +195,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
 		}
 	}
-	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Exempt: a.neededAtBoot, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err
@@ -294,6 +295,12 @@ func (a *Agent) setDesired(s *desired.State) {
 		a.reporter.failed(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
 		return
 	}
+	// A hold begins before a new plan can run, and ends when the old one no longer can.
+	if s.Hold != nil {
+		a.setHold(s.Hold)
+	} else {
+		defer a.setHold(nil)
+	}
 	old := a.state.Load()
 	same := old != nil && bytes.Equal(old.Hash, s.Hash)
 	if same && bytes.Equal(old.Revision, s.Revision) && old.Wait == s.Wait {
@@ -365,6 +372,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	a.proofs.applied.Store(s)
 	a.status.recordRun(r)
 	a.resources.recordRun(r.Run)
+	a.recordBoot(r.Run)
 	a.reporter.done(r)
 	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
 		a.reportFacts(false)
@@ -379,7 +387,7 @@ func (a *Agent) handleRun(r converge.Report) {
 			a.config.Logger.Warn("cannot remove old secrets", "error", err)
 		}
 	}
-	if r.First || recovered || len(r.Changes) > 0 {
+	if r.First || recovered || r.Unrepaired || len(r.Changes) > 0 {
 		a.proofs.requestRound()
 		if a.config.Parts.Settled != nil {
 			a.config.Parts.Settled()

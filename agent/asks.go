@@ -73,8 +73,11 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 			answer.Kind = &agentv1.Answer_Examination{Examination: examined}
 		}
 	case *agentv1.Ask_Task:
-		var result *agentv1.TaskResult
-		if result, err = a.tasks.Do(ctx, kind.Task); err == nil {
+		result := a.awaitHold(ctx, kind.Task)
+		if result == nil {
+			result, err = a.tasks.Do(ctx, kind.Task)
+		}
+		if err == nil {
 			answer.Kind = &agentv1.Answer_Task{Task: result}
 		}
 	default:

@@ -96,7 +96,9 @@ func (r *reporter) done(report converge.Report) {
 	if next.Failure != nil {
 		next.Converged, next.Failed, next.Message = false, true, clip(next.Failure.Cause+" ("+next.Failure.Subject+")")
 	} else if err := report.Run.Failed(); err != nil {
-		next.Converged, next.Message = false, clip(err.Error()) // an audit, or a wait for another machine
+		next.Converged, next.Message = false, clip(err.Error()) // an audit, a hold, or a wait for another machine
+	} else if report.Run.Err() != nil && report.Run.Held {
+		next.Converged, next.Message = false, "changes wait for the end of the hold"
 	} else if report.Run.Err() != nil {
 		next.Converged, next.Message = false, turnMessage(next.Interrupts)
 	} else if skew.Abs() > maxSkew {

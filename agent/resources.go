@@ -33,7 +33,7 @@ func (l *resourceLog) recordRun(run *converge.Run) {
 			r.Diff, r.Drift, r.At = o.Diff, o.Drift, timestamppb.New(run.Ended)
 		}
 		r.Audit = o.Err != nil && o.Diff != ""
-		if o.Err != nil && !o.Waits() && !errors.Is(o.Err, converge.ErrAudit) {
+		if o.Err != nil && !o.Waits() && !errors.Is(o.Err, converge.ErrAudit) && !errors.Is(o.Err, converge.ErrHeld) {
 			r.Error, r.Failure = clip(o.Err.Error()), o.Failure()
 		}
 		l.resources = append(l.resources, r)

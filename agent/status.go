@@ -33,6 +33,8 @@ type Status struct {
 	Run            *RunStatus `json:"run,omitempty"`
 	// Turn describes the service-interrupting changes that wait for the machine's turn; nil if there are none.
 	Turn *TurnStatus `json:"turn,omitempty"`
+	// Hold says who keeps the agent from repairing the machine, and why. It is empty if nobody does.
+	Hold string `json:"hold,omitempty"`
 	// Proofs holds the latest outcome of each proof.
 	Proofs []ProofStatus `json:"proofs,omitempty"`
 	// Drift lists the latest repairs, oldest first.
@@ -129,6 +131,10 @@ func (f *statusFile) connected(server string) {
 	f.change(func(s *Status) { s.Server, s.Since = server, time.Now() })
 }
 
+func (f *statusFile) held(hold *agentv1.Hold) {
+	f.change(func(s *Status) { s.Hold = hold.GetReason() })
+}
+
 func (f *statusFile) recordRun(r converge.Report) {
 	if len(r.Changes) == 0 && r.Run.Checked < len(r.Run.Outcomes) && r.Run.Err() == nil {
 		return // an event that revealed no drift
@@ -214,6 +220,9 @@ func (s *Status) Print(out io.Writer) error {
 				p("  %s\tchanged", r.Resource)
 			}
 		}
+	}
+	if s.Hold != "" {
+		p("hold\t%s", oneLine(s.Hold))
 	}
 	if s.Turn != nil {
 		p("turn\twaits for it since %s, to %s", s.Turn.Since.Local().Format(time.DateTime), oneLine(strings.Join(s.Turn.Interrupts, "; ")))

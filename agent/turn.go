@@ -31,10 +31,10 @@ func turnMessage(interrupts []string) string {
 	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
 }
 
-// waitingKinds returns the kinds of resources that a proof covers, if those can wait for a turn.
-func waitingKinds(assumption string) []string {
+// waitingKinds returns the kinds of resources that a proof covers, if those can wait for a turn. In a hold, all can.
+func waitingKinds(assumption string, held bool) []string {
 	for _, q := range Proofs() {
-		if q.Waits && q.Name.Assumption() == assumption {
+		if (q.Waits || held) && q.Name.Assumption() == assumption {
 			return q.Covers
 		}
 	}
@@ -51,7 +51,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 		if p.State != agentv1.ProofState_PROOF_STATE_FAILED || p.Failure != nil {
 			continue
 		}
-		if why := onlyWaits(run, waitingKinds(p.Assumption)); why != "" {
+		if why := onlyWaits(run, waitingKinds(p.Assumption, run.Held)); why != "" {
 			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxInterrupt), ""
 		}
 	}
@@ -61,7 +61,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 // or defer that difference, and a round follows the run.
 func keepUnreached(set, earlier []*agentv1.Proof) {
 	for i, p := range set {
-		differs := p.State == agentv1.ProofState_PROOF_STATE_FAILED && p.Failure == nil && waitingKinds(p.Assumption) != nil
+		differs := p.State == agentv1.ProofState_PROOF_STATE_FAILED && p.Failure == nil && waitingKinds(p.Assumption, false) != nil
 		if j := slices.IndexFunc(earlier, func(e *agentv1.Proof) bool { return e.Assumption == p.Assumption }); differs && j >= 0 {
 			set[i] = earlier[j]
 		}

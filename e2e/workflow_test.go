@@ -62,6 +62,7 @@ func TestWorkflows(t *testing.T) {
 		{"reviewed plan", (*dev).reviewedPlan},
 		{"rolling-restart", (*dev).rollingRestart},
 		{"values", (*dev).valuesStayValues},
+		{"holds", (*dev).holds},
 		{"renew-secret", (*dev).renewSecret},
 		{"security-updates", (*dev).securityUpdates},
 		{"retire-machine", (*dev).retireMachine},

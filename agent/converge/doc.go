@@ -9,6 +9,7 @@
 //     protect the machine ([Protecting]). A dependent resource that already matches is not reported as failed.
 //   - While the machine waits for its turn, changes that would interrupt a running service are deferred ([Interrupting]).
 //     That is not a failure, and it blocks only resources that would go into service with the change ([Newcomer]).
+//   - While the runner is suspended, it only checks. What was done meanwhile never makes a resource contested.
 //   - A change that is refused ([Vetted]) fails without waiting for a turn. It does not keep a service that is down from starting again.
 //   - A run on a converged machine applies nothing and reports no change.
 //   - A failed resource is retried after 1 s, doubling up to 60 s. All resources are checked about once a minute, and

@@ -37,14 +37,14 @@ func (f *Failure) Of(resource string) *agentv1.Failure {
 	return out
 }
 
-// Failure describes why the resource fails, or is nil if it only waits, is audited or matches. A resource that is blocked has the
+// Failure describes why the resource fails, or is nil if it only waits, is audited, held or matches. A resource that is blocked has the
 // failure of the one that blocks it.
 func (o *Outcome) Failure() *agentv1.Failure {
 	resource, err := o.Resource, o.Err
 	if b, ok := errors.AsType[*blockedError](err); ok {
 		resource, err = b.by, b.why
 	}
-	if err == nil || errors.Is(err, ErrTurn) || errors.Is(err, ErrAudit) || errors.Is(err, ErrPending) {
+	if err == nil || errors.Is(err, ErrTurn) || errors.Is(err, ErrAudit) || errors.Is(err, ErrHeld) || errors.Is(err, ErrPending) {
 		return nil
 	}
 	if r, ok := errors.AsType[*Refusal](err); ok {

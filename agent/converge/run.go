@@ -46,6 +46,8 @@ type Run struct {
 	Outcomes []Outcome
 	// Checked is the number of resources that the run checked.
 	Checked int
+	// Held says that the runner was suspended.
+	Held bool
 }
 
 // Err returns the first error of the run.
@@ -105,7 +107,10 @@ type worker struct {
 	audit bool
 	// wait defers changes that would interrupt a service.
 	wait bool
-	now  func(resource string)
+	// held leaves all resources alone that are not exempt.
+	held   bool
+	exempt func(resource string) bool
+	now    func(resource string)
 	// confirm applies Guarded resources.
 	confirm Confirmer
 	// began is called before each check, which covers all events up to that moment.
@@ -131,7 +136,7 @@ type pass struct {
 // run converges, in order, the picked resources and the successors of any that change.
 func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool) {
 	n := len(p.resources)
-	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, n)}
+	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, n), Held: w.held}
 	s := &pass{
 		plan: p, run: run, picked: picked, stages: make([]stage, n),
 		moved: make([]bool, n), checked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n),
@@ -182,7 +187,9 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 			o.Diff, o.Err = bounded(diff.Text), why
 		}
 	}
-	if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
+	if w.held && !w.exempt(o.Resource) {
+		w.inspect(ctx, s, i, &o)
+	} else if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
 		held(blocked(&s.run.Outcomes[cause]))
 	} else if with := s.waitsWith(ctx, i); with >= 0 {
 		held(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))

@@ -29,6 +29,8 @@ type Config struct {
 	Now func(resource string)
 	// Confirm applies Guarded resources. Default: they are applied without confirmation.
 	Confirm Confirmer
+	// Exempt reports whether a resource is applied although the runner is suspended. Default: none is.
+	Exempt func(resource string) bool
 	// Logger of changes and failures. Required.
 	Logger *slog.Logger
 }
@@ -53,6 +55,8 @@ type Report struct {
 	Run   *Run
 	// Changes lists what the run changed or failed to change, and the differences that are new since the previous run.
 	Changes []*agentv1.ResourceChange
+	// Unrepaired says that the run found new drift on a held machine. That is not among the changes.
+	Unrepaired bool
 }
 
 // Runner keeps a machine at its desired state. It is safe for concurrent use.
@@ -64,6 +68,9 @@ type Runner struct {
 	plan    *plan
 	full    bool // all resources are due, including failed ones
 	waiters []chan *Run
+	// held is set by Suspend. applying is set during a run that began without it, and closed at its end.
+	held     bool
+	applying chan struct{}
 }
 
 // plan holds the ordered resources of one desired state. Only three fields change: history, which Run's goroutine owns, and schedule
@@ -104,6 +111,9 @@ func New(c Config) (*Runner, error) {
 	}
 	if c.Now == nil {
 		c.Now = func(string) {}
+	}
+	if c.Exempt == nil {
+		c.Exempt = func(string) bool { return false }
 	}
 	return &Runner{config: c, wake: make(chan struct{}, 1)}, nil
 }
@@ -271,8 +281,8 @@ type round struct {
 	*plan
 	// picked selects the resources to check; nil selects all.
 	picked []bool
-	// wait is a copy of plan.wait from the start of the run.
-	wait bool
+	// wait and held are copies of plan.wait and Runner.held from the start of the run.
+	wait, held bool
 	// waiters want a full run.
 	waiters []chan *Run
 }
@@ -288,14 +298,15 @@ func (r *Runner) nextRound(now time.Time) *round {
 	if full := !now.Before(s.full); full || r.full {
 		defer func() { s.full = now.Add(r.config.Interval + rand.N(r.config.Interval/5) - r.config.Interval/10) }()
 	}
-	next := &round{plan: r.plan, wait: r.plan.wait}
+	next := &round{plan: r.plan, wait: r.plan.wait, held: r.held}
 	if r.full {
 		r.full = false
 		next.waiters, r.waiters = r.waiters, nil
-		return next
-	}
-	if next.picked = s.pick(now); next.picked == nil {
+	} else if next.picked = s.pick(now); next.picked == nil {
 		return nil
+	}
+	if !r.held {
+		r.applying = make(chan struct{})
 	}
 	return next
 }
@@ -314,7 +325,9 @@ func (r *Runner) Run(ctx context.Context) error {
 		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
 			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, began: func(i int) { r.began(p, i) }}
+			w.held, w.exempt = next.held && !p.audit, r.config.Exempt
 			run, checked := w.run(ctx, p, next.picked)
+			r.endRound()
 			if ctx.Err() != nil {
 				return nil // the errors of a cancelled run are meaningless
 			}
@@ -352,7 +365,8 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 			continue
 		}
 		o.Drift = o.Diff != "" && !o.Routine && p.right[i] && !p.predecessorChanged(i, run)
-		if !o.Waits() {
+		held := errors.Is(o.Err, ErrHeld)
+		if !o.Waits() && !held {
 			p.right[i] = o.Err == nil || contested(o.Err)
 		}
 		p.last[i] = *o
@@ -362,6 +376,10 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		r.mu.Unlock()
 		switch {
 		case blocked, errors.Is(o.Err, ErrPending):
+			continue
+		case held:
+			report.Unrepaired = report.Unrepaired || p.failed[i] != o.Diff
+			p.failed[i] = o.Diff
 			continue
 		case o.Waits():
 			if reason := o.Err.Error(); p.failed[i] != reason {

@@ -123,7 +123,7 @@ func (s *schedule) clearEvents(i int) {
 func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	p := &s.places[i]
 	// Nothing was attempted, so there is nothing to back off from, and the next event may show that it matches.
-	leftAlone := errors.Is(o.Err, ErrAudit) || contested(o.Err) && o.Diff != "" && !o.Changed
+	leftAlone := errors.Is(o.Err, ErrAudit) || errors.Is(o.Err, ErrHeld) || contested(o.Err) && o.Diff != "" && !o.Changed
 	switch {
 	case blocked:
 		p.touched, p.retry, p.wait = time.Time{}, time.Time{}, 0

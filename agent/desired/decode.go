@@ -62,7 +62,7 @@ func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool), validate 
 		return nil, err
 	}
 	s := &State{
-		Hash: bytes.Clone(d.Hash), PoolGeneration: d.PoolGeneration, Wait: d.Wait,
+		Hash: bytes.Clone(d.Hash), PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold,
 		Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}, Members: make(map[string][]*agentv1.Member),
 	}
 	revision, ready, vpn := sha256.New(), map[slot]bool{}, &agentv1.VpnComponent{}

@@ -22,7 +22,9 @@ type State struct {
 	// PoolGeneration is the generation of the pool that the state was compiled from.
 	PoolGeneration uint64
 	// Wait means that the machine has no turn, so its services must not be interrupted. Neither hash covers it.
-	Wait    bool
+	Wait bool
+	// Hold, if set, suspends repairs until its time is up. Neither hash covers it.
+	Hold    *agentv1.Hold
 	Machine *agentv1.MachineComponent
 	Pool    *agentv1.PoolComponent
 	// Members holds the slots of the machine's pool and of each pool that it refers to, by pool name and sorted by index.

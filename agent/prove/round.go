@@ -70,6 +70,8 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 		case f != nil && !o.Refused():
 			v = FailedWith(expected, f)
 		case v.Failure != nil:
+		case errors.Is(o.Err, converge.ErrHeld) && o.Diff != "":
+			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), "the agent repairs it when the hold ends")
 		case o.Err != nil && !errors.Is(o.Err, converge.ErrAudit):
 			v = Failed(expected, o.Resource+": "+FirstLine(o.Err.Error()), "see the machine's events")
 		case o.Diff != "" && !o.Changed:

@@ -68,6 +68,7 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 		one.role, one.life = m.roleOf(one.name, d, owners[one.name]), m.lifeOf(one.name)
 		// A listed part is observed for its own entry, so that its history has one reading.
 		if i == 0 || one.role != optional || !m.listed[one.name].GetRunning() {
+			one.held = m.held.Load()
 			one.observe(d, one.role == wanted, now)
 		}
 		owner := *one

@@ -42,6 +42,8 @@ type life struct {
 	looping    bool
 	// ran means that a run in the streak came up. A unit that never does is not said to loop: it cannot start.
 	ran bool
+	// held means that the machine is held: see [Monitor.Hold].
+	held bool
 	// why explains the run that explained names.
 	why       *converge.Failure
 	explained string
@@ -67,7 +69,11 @@ func (l *life) observe(d host.Detail, stays bool, now time.Time) {
 	if d.Runs() && d.Populated && now.Sub(d.Since) >= lingering {
 		l.daemon = d.Detached
 	}
-	if l.ended(stays) && l.crashed.Invocation != d.Invocation {
+	switch {
+	case !l.ended(stays), l.crashed.Invocation == d.Invocation:
+	case l.held && stays && !d.Restarting():
+		l.crashed = d
+	default:
 		l.crash(d, now)
 	}
 	switch {

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -47,6 +48,7 @@ type Monitor struct {
 
 	// signalled has the units that systemd has signalled since the last round.
 	signalled sync.Map
+	held      atomic.Bool
 
 	mu      sync.Mutex
 	machine string
@@ -95,6 +97,9 @@ func (m *Monitor) Set(machine string, services []*agentv1.Service) {
 		m.announce(name, false)
 	}
 }
+
+// Hold sets whether the machine is held. A unit that ends then counts as stopped, whatever its exit status, unless systemd restarts it.
+func (m *Monitor) Hold(held bool) { m.held.Store(held) }
 
 // Touch schedules a look at the families of the units. It does not block.
 func (m *Monitor) Touch(units ...string) {

@@ -47,7 +47,9 @@ groups:
   - name: provisionr-pools
     rules:
       - alert: ProvisionrPoolBelowMinimum
-        expr: max by (pool) (provisionr_pool_machines{phase="ready"}) < max by (pool) (provisionr_pool_min_size)
+        expr: >-
+          sum by (pool) (max by (pool, phase) (provisionr_pool_machines{phase="ready"}) or max by (pool) (provisionr_pool_held_down_machines))
+          < max by (pool) (provisionr_pool_min_size)
         for: 15m
         labels: {severity: critical}
         annotations:
@@ -61,21 +63,21 @@ groups:
           summary: The rollout of pool {{ $labels.pool }} is halted.
           description: Run `provisionr rollout status {{ $labels.pool }}`.
       - alert: ProvisionrClockWrong
-        expr: max by (pool, machine) (provisionr_proof_failed{assumption="clock"})
+        expr: max by (pool, machine) (provisionr_proof_failed{assumption="clock"}) unless on (pool, machine) provisionr_hold_expiry_timestamp_seconds
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: The clock of {{ $labels.machine }} differs from its time servers.
           description: Run `provisionr verify {{ $labels.pool }}`.
       - alert: ProvisionrProofFailed
-        expr: max by (pool, machine, assumption) (provisionr_proof_failed{assumption!="clock"})
+        expr: max by (pool, machine, assumption) (provisionr_proof_failed{assumption!="clock"}) unless on (pool, machine) provisionr_hold_expiry_timestamp_seconds
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The assumption {{ $labels.assumption }} does not hold on {{ $labels.machine }}.
           description: Run `provisionr verify {{ $labels.pool }}`.
       - alert: ProvisionrProofsMissing
-        expr: max by (pool) (provisionr_pool_proofs{result="missing"}) > 0
+        expr: max by (pool) (provisionr_pool_proofs{result="missing"}) > 0 unless on (pool) provisionr_pool_held_down_machines > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -129,7 +131,7 @@ groups:
   - name: provisionr-machines
     rules:
       - alert: ProvisionrAgentDown
-        expr: provisionr_machine_agent_up == 0
+        expr: provisionr_machine_agent_up == 0 unless on (instance) provisionr_machine_held == 1
         for: 10m
         labels: {severity: warning}
         annotations:

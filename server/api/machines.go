@@ -26,7 +26,7 @@ func (s *machineService) ListMachines(ctx context.Context, req *provisionrv1.Lis
 	resp := &provisionrv1.ListMachinesResponse{Version: snapshot.Version()}
 	for m := range machines {
 		if req.Gone || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			resp.Machines = append(resp.Machines, m)
+			resp.Machines = append(resp.Machines, snapshot.WithHold(m))
 		}
 	}
 	return resp, nil
@@ -43,7 +43,7 @@ func (s *machineService) find(ctx context.Context, c provisionrv1.Consistency, n
 		return nil, err
 	}
 	if m := snapshot.MachineNamed(name); m != nil {
-		return m, nil
+		return snapshot.WithHold(m), nil
 	}
 	return nil, notFound("machine", name)
 }

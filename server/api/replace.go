@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/plan"
@@ -35,6 +36,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	message := slot + " stays"
 	if !req.Cancel {
 		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, plan.DisksOf(m))
+		if hold := m.GetStatus().GetHold(); hold != nil {
+			message += "; first, " + findings.HoldLine(slot, hold)
+		}
 	}
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil
 }

@@ -30,7 +30,7 @@ var (
 	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession ListPools ListRollouts`)
 	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks
 		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
-		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine
+		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine
 		Exec UpgradeAgents ListEvents WatchEvents Watch`)
 )
 

@@ -51,6 +51,8 @@ func (w *planner) haltOnFailure() bool {
 		var why string
 		switch {
 		case !s.Served || s.Wanted != w.Generation:
+		case s.Hold != nil, !w.due(s.Released.Add(Deadline(w.Policy))):
+			// What is done in maintenance says nothing about the generation.
 		case s.Proven != w.Generation:
 			why = w.failsToProve(s)
 		case othersToCome && w.failsSoonAfter(s):

@@ -56,6 +56,7 @@ func (p Pool) Plan(now time.Time) Plan {
 	w.grantTurns()
 	w.resize()
 	w.markDone()
+	w.explainHolds()
 	return w.Plan
 }
 
@@ -188,6 +189,11 @@ func (w *planner) explainBudget() {
 		if !s.OutOfService() || s.Turn != nil || s.away() {
 			continue
 		}
+		if s.Hold != nil {
+			line := findings.HoldLine(s.Name, s.Hold)
+			w.waits(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
+			return
+		}
 		why := cmp.Or(findings.Line(s.Failure), "it is coming up")
 		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
 		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
@@ -197,6 +203,15 @@ func (w *planner) explainBudget() {
 	}
 	if w.MaxUnavailable == 0 {
 		w.Held = w.waits(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
+	}
+}
+
+// explainHolds records that the change waits for a machine that a person holds.
+func (w *planner) explainHolds() {
+	for _, s := range w.Slots {
+		if s.HeldByHand() && s.Proven != w.Generation {
+			w.waits(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = s.Hold.GetUntil()
+		}
 	}
 }
 

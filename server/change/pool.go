@@ -79,6 +79,8 @@ type Slot struct {
 	Reported time.Time
 	// Behind is when the machine fell behind its target generation, or zero.
 	Behind time.Time
+	// Released is when its last maintenance ended, or zero.
+	Released time.Time
 	// Restarted is set if it has started or restarted a service in this rollout. If it is being watched for that, WatchedUntil is set.
 	Restarted    bool
 	WatchedUntil time.Time
@@ -91,7 +93,7 @@ type Slot struct {
 
 // failing reports whether the slot has served, and its machine has an agent but something keeps it from being ready.
 func (s Slot) failing() bool {
-	return s.Served && s.Machine != "" && !s.Ready && (s.Down || s.Failure != nil)
+	return s.Served && s.Machine != "" && !s.Ready && s.Hold == nil && (s.Down || s.Failure != nil)
 }
 
 // away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.

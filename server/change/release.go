@@ -134,9 +134,12 @@ func (w *planner) releaseWave(has int, others []Slot) {
 		// Each new generation would otherwise take the unapproved change to further machines.
 		slices.SortStableFunc(others, func(a, b Slot) int { return trueLast(w.ahead(b), w.ahead(a)) })
 	}
+	// The waves go around a held machine, and the generation is not settled before it has followed.
+	left := len(others)
+	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
 	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
 	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
-	if len(next) == len(others) && !slices.ContainsFunc(others, ignoresTurns) {
+	if len(next) == left && !slices.ContainsFunc(others, ignoresTurns) {
 		w.step(Step{Op: Release})
 		return
 	}

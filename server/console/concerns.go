@@ -143,7 +143,7 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
-	case findings.Leaves(m), s.GetReboot() != nil:
+	case findings.Leaves(m), s.GetReboot() != nil, s.GetHold() != nil && s.GetQuarantined() == "":
 		// It is out of service on purpose.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()

@@ -25,6 +25,7 @@ func templateFuncs() template.FuncMap {
 		"failureOf":   findings.OnSlot,
 		"headline":    func(slot string, f *provisionrv1.Failure) string { return plainText(findings.Headline(slot, f)) },
 		"stillServes": func() string { return findings.StillServes },
+		"held":        findings.Held,
 		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
 

@@ -44,7 +44,7 @@ func machineActions(m *provisionrv1.Machine) []link {
 	if m.GetStatus().GetReplace() != "" {
 		replace = link{Text: "Cancel replacement", URL: base + "/keep"}
 	}
-	return []link{{Text: "Reboot", URL: base + "/reboot"}, replace, {Text: "Drain and remove", URL: base + "/drain"}}
+	return append(holdActions(m), link{Text: "Reboot", URL: base + "/reboot"}, replace, link{Text: "Drain and remove", URL: base + "/drain"})
 }
 
 type machineView struct {

@@ -13,8 +13,12 @@ import (
 // maxCardCells bounds the machines that a pool's card draws one by one.
 const maxCardCells = 24
 
+// maxHolds bounds the held machines that the overview names.
+const maxHolds = 10
+
 type overviewView struct {
 	Concerns  paged[concern]
+	Held      []*provisionrv1.Machine
 	Pools     paged[poolCard]
 	Readiness areaChart
 	Events    []*provisionrv1.Event
@@ -39,6 +43,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 	for _, m := range machines {
 		byPool[m.GetSpec().GetPool()] = append(byPool[m.GetSpec().GetPool()], m)
 	}
+	held := filter(machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil })
 	var cards []poolCard
 	for _, pool := range pools.GetPools() {
 		own := byPool[nameOf(pool)]
@@ -58,7 +63,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
 		Command: command("get pools"), Refresh: onEvents(""),
 		Data: overviewView{
-			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards),
+			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards), Held: head(held, maxHolds),
 			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]),
 		},
 	}, nil

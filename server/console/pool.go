@@ -102,6 +102,9 @@ func cells(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) []cell {
 	for i, m := range machines {
 		phase := word(m.GetStatus().GetPhase())
 		all[i] = cell{nameOf(m), m.GetSpec().GetSlot() + ": " + phase, tone(phase)}
+		if hold := m.GetStatus().GetHold(); hold != nil {
+			all[i].Label, all[i].Class = all[i].Label+", "+findings.Held(hold), "warn"
+		}
 		if proven := m.GetStatus().GetProvenGeneration(); phase == "ready" && proven < pool.GetMetadata().GetGeneration() {
 			all[i].Label += fmt.Sprint(", still on generation ", proven)
 			all[i].Class += " behind"

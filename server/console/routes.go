@@ -45,6 +45,8 @@ func actions() map[string]action {
 		"/machines/{name}/replace":      {proposeReplace, replaceMachine},
 		"/machines/{name}/keep":         {proposeKeep, keepMachine},
 		"/machines/{name}/drain":        {proposeDrain, drainMachine},
+		"/machines/{name}/hold":         {proposeHold, holdMachine},
+		"/machines/{name}/release":      {proposeRelease, releaseMachine},
 		"/machines/{name}/reboot":       {proposeReboot, rebootMachine},
 		"/workflows/{name}/start":       {proposeStart, startWorkflow},
 		"/workflows/{name}/suspend":     suspendAction(),

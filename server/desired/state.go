@@ -65,7 +65,8 @@ func (c *State) Secrets() (map[string]uint64, error) {
 
 // Equal reports whether an agent that has c needs no update for other. Unlike the hash it covers every component.
 func (c *State) Equal(other *State) bool {
-	return c.revision == other.revision && c.Desired.GetWait() == other.Desired.GetWait()
+	return c.revision == other.revision && c.Desired.GetWait() == other.Desired.GetWait() &&
+		proto.Equal(c.Desired.GetHold(), other.Desired.GetHold())
 }
 
 // assemble hashes components: each name, a zero octet and the component's hash, in order of name. Readiness is left out of

@@ -1,7 +1,11 @@
 package desired
 
 import (
+	"cmp"
+
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
@@ -84,7 +88,7 @@ func (v *view) compile(machineID string) (*State, error) {
 		parts = append(parts, nodes)
 	}
 	c := assemble(parts, pool.GetMetadata().GetGeneration())
-	c.Desired.Wait, c.Level = v.waits(m), shared.level
+	c.Desired.Wait, c.Desired.Hold, c.Level = v.waits(m), v.hold(m), shared.level
 	return c, nil
 }
 
@@ -93,6 +97,20 @@ func (v *view) waits(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
 	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
 	return v.s.FeatureLevel() >= state.LevelProven && state.Served(m) && m.GetStatus().GetTurn() == nil && !atOnce
+}
+
+// hold returns what a machine's agent must know of its holds, or nil. A person's and a run's together last as long as either.
+func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
+	run := v.s.RunHold(m)
+	h := cmp.Or(m.GetStatus().GetHold(), run)
+	if h == nil {
+		return nil
+	}
+	out := &agentv1.Hold{Reason: findings.Held(h), Until: h.GetUntil(), Run: findings.HoldingRun(run)}
+	if run.GetUntil().AsTime().After(h.GetUntil().AsTime()) {
+		out.Until = run.GetUntil()
+	}
+	return out
 }
 
 // own encodes the machine's own component. It has the availability zone only if zoned is set, so that other pools keep their hashes.

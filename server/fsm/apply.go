@@ -138,6 +138,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.putSecret(kind.PutSecret)
 	case *raftlogv1.Command_BeginReboot:
 		return a.beginReboot(kind.BeginReboot)
+	case *raftlogv1.Command_HoldMachine:
+		return a.holdMachine(kind.HoldMachine)
 	case *raftlogv1.Command_LoseMachines:
 		return a.loseMachines(kind.LoseMachines.GetProvider())
 	case *raftlogv1.Command_ReleaseGeneration:

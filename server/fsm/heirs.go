@@ -32,6 +32,9 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	if err != nil {
 		return err
 	}
+	if err := a.refuseIfHeld(holder); err != nil {
+		return err
+	}
 	phase := heir.GetStatus().GetPhase()
 	switch {
 	case rules.Rank(phase) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE):

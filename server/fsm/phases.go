@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm/rules"
@@ -27,6 +28,12 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	}
 	if !rules.MayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
+	}
+	if leaves := rules.Rank(c.GetTo()) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE); leaves && !findings.Leaves(m) {
+		if err := a.refuseIfHeld(m); err != nil {
+			return err
+		}
+		m.Status.Hold = nil
 	}
 	if c.GetInTurn() {
 		if err := a.checkBudget(m); err != nil {
@@ -89,7 +96,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
 	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
-	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
+	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Hold, s.Replace = "", "", nil, nil, nil, ""
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now
 	}
@@ -132,6 +139,11 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 	message := fmt.Sprintf("%s is %s", m.GetSpec().GetSlot(), name)
 	if reason := m.GetStatus().GetReason(); reason != "" {
 		message += ": " + reason
+	}
+	if warning && a.InMaintenance(m) {
+		// No trigger must mend it. The leader reports it if it stays down afterwards.
+		a.failureEvent("DownForMaintenance", message, false, m, m.GetStatus().GetFailure())
+		return
 	}
 	a.failureEvent("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, m, m.GetStatus().GetFailure())
 }

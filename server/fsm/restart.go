@@ -29,6 +29,8 @@ func (a *applier) recordRestart(c *raftlogv1.RecordRestart) *errs.Error {
 		a.event("RestartFailed", fmt.Sprintf("the provider did not restart %s: %s", slot, s.GetRestart().GetError()), true, "", m)
 	case a.Paused(a.Pool(m.GetSpec().GetPool())):
 		return errs.New(errs.Conflict, "machine %s is not restarted while its pool is paused", slot)
+	case s.GetHold() != nil:
+		return errs.New(errs.Conflict, "machine %s is not restarted while it is held", slot)
 	default:
 		s.Restart = &provisionrv1.Restart{Since: a.now}
 		a.event("RestartBegun", slot+" is restarted through its provider, because its agent is silent", true, "", m)

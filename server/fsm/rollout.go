@@ -91,6 +91,9 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the turn of machine %s needs a deadline in the future", slot)
 	}
+	if err := a.refuseIfHeld(m); err != nil {
+		return err
+	}
 	view := a.view(pool)
 	if err := view.RefuseInterruption(m); err != nil {
 		return err

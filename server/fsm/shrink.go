@@ -38,6 +38,9 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d", name, state.Members(present), size).
 			WithHint("try again when the resize has finished, or scale it back first")
 	}
+	if err := a.refuseIfHeld(m); err != nil {
+		return err
+	}
 	return a.resize(present, size-1, number)
 }
 
@@ -73,7 +76,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 }
 
 // chooseLeavers selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
-// Busy machines go last.
+// Busy machines go last, except for held ones.
 func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
@@ -85,7 +88,9 @@ func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leave
 	}
 	worth := make(map[uint32]int, before)
 	for slot := range a.SlotsOf(present.GetMetadata().GetName()) {
-		if state.MayBeBusy(a.Machine(slot.GetHolder())) {
+		if m := a.Machine(slot.GetHolder()); a.HoldOf(m) != nil {
+			worth[slot.GetIndex()] = 3
+		} else if state.MayBeBusy(m) {
 			worth[slot.GetIndex()] = 2
 		} else if a.serving(slot) {
 			worth[slot.GetIndex()] = 1

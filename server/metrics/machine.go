@@ -37,7 +37,7 @@ func (m *Metrics) serveMachine(w http.ResponseWriter, r *http.Request) {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collector(func(out samples) {
-		collectRecord(out, machine)
+		collectRecord(out, snapshot.WithHold(machine))
 		up := m.collectMeasurement(r.Context(), out, machine.GetMetadata().GetName())
 		collectMachineProofs(out, snapshot, machine, up)
 	}))
@@ -52,6 +52,7 @@ func collectRecord(out samples, machine *provisionrv1.Machine) {
 	out.add("machine_phase", "The machine's phase.", 1, "phase", phaseName(s.GetPhase()))
 	out.add("machine_proven_generation", "The latest pool generation proven on the machine.", float64(s.GetProvenGeneration()))
 	out.add("machine_reboot_required", "Whether the machine needs a reboot.", oneIf(s.GetFacts().GetRebootRequired() != ""))
+	out.add("machine_held", "Whether a person or a run holds the machine.", oneIf(s.GetHold() != nil))
 	out.add("machine_cpus", "CPUs visible to the machine.", float64(s.GetFacts().GetCpus()))
 }
 

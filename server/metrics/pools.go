@@ -28,6 +28,7 @@ func (m *Metrics) collectPools(out samples) {
 			collectProofs(out, sheet)
 			collectFailedProofs(out, snapshot, sheet)
 			collectFailures(out, sheet)
+			collectHolds(out, sheet)
 		}
 	}
 	for _, r := range m.config.Rollouts(snapshot) {
@@ -40,7 +41,7 @@ func (m *Metrics) collectPools(out samples) {
 func sheetOf(snapshot *state.Snapshot, pool *provisionrv1.Pool, absent func(*provisionrv1.Machine) string) findings.Sheet {
 	list := &provisionrv1.ListProofsResponse{}
 	for machine := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
-		list.Machines = append(list.Machines, machine)
+		list.Machines = append(list.Machines, snapshot.WithHold(machine))
 		list.Proofs = append(list.Proofs, poolview.Proofs(snapshot, machine.GetMetadata().GetName(), absent)...)
 	}
 	withStatus := state.ShallowCopy(pool)
@@ -115,6 +116,9 @@ func foundFalse(proofs []*provisionrv1.Proof) bool {
 func collectFailures(out samples, sheet findings.Sheet) {
 	failing, warnings := map[provisionrv1.FailureKind]int{}, map[provisionrv1.FailureKind]int{}
 	for _, machine := range sheet.Machines {
+		if machine.GetStatus().GetHold() != nil {
+			continue
+		}
 		failing[findings.FailureOf(machine).GetKind()]++
 		for _, warning := range machine.GetStatus().GetWarnings() {
 			warnings[warning.GetKind()]++
@@ -131,4 +135,19 @@ func collectFailures(out samples, sheet findings.Sheet) {
 			out.add("pool_failing_machines", "Machines by what fails on them.", float64(failing[kind]), "pool", pool, "kind", label)
 		}
 	}
+}
+
+// collectHolds lets alerts leave out the machines that are down on purpose.
+func collectHolds(out samples, sheet findings.Sheet) {
+	pool, down := sheet.Pool.GetMetadata().GetName(), 0
+	for _, machine := range sheet.Machines {
+		if hold := machine.GetStatus().GetHold(); hold != nil {
+			out.add("hold_expiry_timestamp_seconds", "When the hold of a machine ends at the latest.", float64(hold.GetUntil().GetSeconds()),
+				"pool", pool, "machine", machine.GetSpec().GetSlot())
+			if machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+				down++
+			}
+		}
+	}
+	out.add("pool_held_down_machines", "Machines that are held and not ready.", float64(down), "pool", pool)
 }

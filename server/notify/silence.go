@@ -41,13 +41,14 @@ func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) 
 	}
 }
 
-// silentMachines returns the machines whose agent is silent, by pool. One that was asked to reboot is expected to be, until it is overdue.
+// silentMachines returns the machines whose agent is silent, by pool. One that was asked to reboot is expected to be, until it is overdue,
+// and so is one that is held.
 func silentMachines(snapshot *state.Snapshot) map[string][]*provisionrv1.Machine {
 	pools := map[string][]*provisionrv1.Machine{}
 	for m := range snapshot.Machines() {
 		status := m.GetStatus()
 		rebooting := status.GetReboot().GetDeadline().AsTime().After(time.Now())
-		if status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && status.GetFailure() != nil && !rebooting {
+		if status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && status.GetFailure() != nil && !rebooting && snapshot.HoldOf(m) == nil {
 			pools[m.GetSpec().GetPool()] = append(pools[m.GetSpec().GetPool()], m)
 		}
 	}

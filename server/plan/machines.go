@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/feature"
 	"github.com/provisionr/provisionr/server/state"
@@ -10,6 +11,9 @@ import (
 
 // maxMissing limits the machines that are listed although they do not exist yet.
 const maxMissing = 100
+
+// maxHolds limits the holds that a plan names.
+const maxHolds = 10
 
 // Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.
 func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.MachinePlan {
@@ -55,4 +59,14 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 		out[len(out)-1].Error += fmt.Sprintf(", along with %d more in the pool", missing-maxMissing)
 	}
 	return out
+}
+
+// holdWarnings names the machines of a pool that a change has to wait for, because a person holds them.
+func holdWarnings(s *state.Snapshot, pool string) (warnings []string) {
+	for m := range s.MachinesOf(pool) {
+		if hold := m.GetStatus().GetHold(); hold != nil && len(warnings) < maxHolds {
+			warnings = append(warnings, "the change waits for a hold: "+findings.HoldLine(m.GetSpec().GetSlot(), hold))
+		}
+	}
+	return warnings
 }

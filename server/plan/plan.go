@@ -61,6 +61,7 @@ func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) (
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, cronWarnings(p.GetSpec())...)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
+			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)
 			fleetConsequences(snapshot, before.GetPool(), p, c, r.Now)
 		}
 		if z := o.GetZone(); z != nil {

@@ -3,7 +3,8 @@
 // The control loop, the state machine's guard, DNS and the API all read it, and the CLI, console and metrics show what it says. So
 // they cannot disagree. It is pure: a function of one snapshot, without a clock.
 //
-// A [Slot] depends only on its own records and its pool's, and a [Pool] only sums its slots. When one machine changes, [SlotOf] and
+// A [Slot] depends only on its own records, its pool's and the run that has its turn,
+// and a [Pool] only sums its slots. When one machine changes, [SlotOf] and
 // [Pool.Set] bring a view up to date without looking at the others.
 //
 // Invariants, each with a test:

@@ -51,6 +51,8 @@ type Slot struct {
 
 	// Turn is the machine's permission to interrupt its service, or nil.
 	Turn *provisionrv1.Turn
+	// Hold is the hold of a person, or of the run that has the turn, or nil.
+	Hold *provisionrv1.Hold
 	// Interrupting is set if the machine may stop serving at any moment without a turn: it has been asked to reboot. The leader also
 	// sets it for what only it knows, such as a turn whose end has not reached the agent.
 	Interrupting bool
@@ -71,6 +73,7 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 		Wanted: state.Wanted(p, m), Proven: status.GetProvenGeneration(), ProvenAt: status.GetProvenAt().AsTime(),
 		Turn: status.GetTurn(), Interrupting: status.GetReboot() != nil, Leaving: phase == draining || phase == terminating,
 	}
+	out.Hold = s.HoldOf(m)
 	out.Served = slot.GetServed() || out.Ready || !recordsProofs
 	out.Needed = out.Served || p.GetSpec().GetRollout().GetMembersAtOnce() > 0
 	out.Down = phase == degraded || phase == unreachable || phase == failed
@@ -99,13 +102,18 @@ func (s Slot) OutOfService() bool {
 	case !s.Member:
 		return false
 	case s.Ready:
-		return s.Turn != nil || s.Interrupting
+		return s.Turn != nil || s.Interrupting || s.Hold != nil
 	}
 	return s.Needed
 }
 
 // repairing reports whether a machine that does not serve has a turn to be mended.
-func (s Slot) repairing() bool { return s.Member && s.Turn != nil && !s.Ready && !s.Leaving }
+func (s Slot) repairing() bool {
+	return s.Member && s.Turn != nil && !s.Ready && !s.Leaving && !s.HeldByHand()
+}
+
+// HeldByHand reports whether a person holds the machine.
+func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 
 // Serves reports whether a machine belongs in its pool's shared names: it is ready, or only its agent is known to have stopped. A
 // machine that is about to reboot does not. m may be nil.

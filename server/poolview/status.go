@@ -34,6 +34,8 @@ func (v *Pool) Status() *provisionrv1.PoolStatus {
 		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), c.delay)
 		return status
 	}
+	// The message has room for one thing that the pool waits for.
+	status.Outlook = append(status.Outlook, slices.DeleteFunc(c.holds, func(line string) bool { return line == c.delay })...)
 	status.Failures = slices.Concat(c.failures, c.warnings)
 	status.Failures = status.Failures[:min(len(status.Failures), maxFailures)]
 	least := size
@@ -80,6 +82,8 @@ type census struct {
 	failures, warnings []*provisionrv1.SlotFailure
 	// down describes the first machine that is down, and delay the first thing that the pool waits for.
 	down, delay string
+	// holds describes the first machines that are held.
+	holds []string
 }
 
 func (v *Pool) census() census {
@@ -116,6 +120,15 @@ func (v *Pool) census() census {
 
 func (c *census) count(slot Slot, generation uint64) {
 	status := slot.Holder.GetStatus()
+	if slot.Hold != nil {
+		// It is down or behind on purpose, which does not make its pool degraded.
+		if len(c.holds) < maxFailures {
+			c.holds = append(c.holds, findings.HoldLine(slot.Name, slot.Hold))
+		}
+		c.delay = cmp.Or(c.delay, c.holds[0])
+		c.held += when(slot.Ready && slot.Member && slot.Wanted != generation, 1)
+		return
+	}
 	if slot.Failure != nil && len(c.failures) < maxFailures {
 		c.failures = append(c.failures, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: slot.Failure})
 	}

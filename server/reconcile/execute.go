@@ -113,6 +113,8 @@ func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 		}}}, nil
 	case planner.EndTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
+	case planner.EndHold:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: a.Machine, Expired: true}}}, nil
 	case planner.Steer, planner.Publish:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
 	case planner.Expire:

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/port"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
@@ -88,6 +89,9 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 		}
 		name := m.GetSpec().GetSlot()
 		tags := append([]string{p.GetMetadata().GetName(), state.PhaseName(status.GetPhase())}, p.GetSpec().GetRoles()...)
+		if status.GetHold() != nil {
+			tags = append(tags, "held")
+		}
 		n := node{
 			"nodename": name, "hostname": status.GetAddress(), "username": account(p), "description": "machine of pool " + p.GetMetadata().GetName(),
 			"tags": strings.Join(tags, ", "), "osFamily": "unix", "osName": p.GetSpec().GetOs().GetDistribution(), "osVersion": p.GetSpec().GetOs().GetRelease(),
@@ -96,6 +100,7 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 			"provisionr:fqdn": m.GetSpec().GetFqdn(), "provisionr:roles": strings.Join(p.GetSpec().GetRoles(), ", "),
 			"provisionr:generation": strconv.FormatUint(status.GetProvenGeneration(), 10), "provisionr:host-keys": strings.Join(status.GetFacts().GetSshHostKeys(), "\n"),
 		}
+		n["provisionr:hold"] = findings.Held(status.GetHold())
 		if number := s.SSHPort(m); number != port.SSH {
 			n["hostname"] = net.JoinHostPort(status.GetAddress(), strconv.Itoa(int(number)))
 		}

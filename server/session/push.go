@@ -39,7 +39,7 @@ func (h *Hub) push(ctx context.Context) {
 func (h *Hub) watch() <-chan struct{} {
 	return h.cfg.State.Watch(state.TablePools, state.TableMachines, state.TableSlots, state.TableClaims, state.TableZones,
 		state.TableNetworks, state.TableMembers, state.TableAuthorities, state.TableCluster,
-		state.TableVpns, state.TableVpnPeers, state.TableSecrets)
+		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns)
 }
 
 // pass offers the desired state to all sessions, or only to those that have not received one yet.

@@ -98,6 +98,11 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			break
 		}
 	}
+	for slot := range view.Slots() {
+		if slot.HeldByHand() && (e.held.Hold == nil || !slot.UpToDate) {
+			e.held = slot
+		}
+	}
 	e.explain()
 	if i := slices.IndexFunc(out.Machines, needsHelp); i >= 0 {
 		e.remedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
@@ -131,6 +136,12 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
 	interrupts, starting := interruption(snapshot, p, m, now), stillStarting(p, slot, now)
 	switch {
+	case slot.HeldByHand() && slot.UpToDate && interrupts == "":
+		out.State, out.Reason, out.Since = machineProven, findings.Held(slot.Hold), s.GetProvenAt()
+	case slot.HeldByHand():
+		out.State, out.Reason, out.Since, out.Deadline = machineHeld, findings.Held(slot.Hold), slot.Hold.GetSince(), nil
+	case slot.Hold != nil:
+		out.State, out.Reason, out.Since, out.Deadline = machineTurn, findings.Held(slot.Hold), slot.Turn.GetSince(), nil
 	case slot.Down && starting == nil:
 		out.State, out.Reason = machineFailing, s.GetReason()
 	case s.GetAgent().GetFailed(), poolview.SeverityOf(slot.Failure) == poolview.Final:
@@ -196,6 +207,8 @@ type explainer struct {
 	pool *provisionrv1.Pool
 	// broken is the machine that fails worst, or nil.
 	broken *provisionrv1.RolloutMachine
+	// held is a slot whose machine a person holds, or the zero Slot.
+	held poolview.Slot
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
 	// history summarizes the events about this pool; all summarizes those about all pools.
@@ -275,6 +288,10 @@ func (e *explainer) explain() {
 	case one != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
 		e.Next = "once it is proven, " + e.following(waiting+held)
+	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || wait == nil && !e.held.UpToDate):
+		e.is(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
+		e.Next = "the rollout continues when the hold ends"
+		e.Remedies = append(e.Remedies, findings.HoldRemedy(e.held.Name, e.held.Hold))
 	case wait != nil:
 		e.waits(RolloutWaiting, wait)
 	case waiter != nil:

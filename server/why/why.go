@@ -23,6 +23,7 @@ const (
 
 // Machine explains a machine of the snapshot.
 func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineExplanation {
+	m = s.WithHold(m)
 	steps := slices.Concat(history(s, m), proofs(s, m), failures(m))
 	if extra := len(steps) - maxSteps; extra > 0 {
 		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{
@@ -55,6 +56,9 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		text += "; its agent last reported: " + agent.GetMessage()
 	case !status.GetSessionSeen() && status.GetBootStage() != "":
 		text += "; its boot script last reported: " + status.GetBootStage()
+	}
+	if hold := status.GetHold(); hold != nil {
+		text += "; it is " + findings.Held(hold)
 	}
 	return text
 }
@@ -111,7 +115,7 @@ func failures(m *provisionrv1.Machine) (steps []*step) {
 	for _, line := range f.GetEvidence() {
 		steps = append(steps, &step{Stage: "failure", Text: line, Time: f.GetSince()})
 	}
-	if f.GetNext() != "" {
+	if f.GetNext() != "" && m.GetStatus().GetHold() == nil {
 		steps = append(steps, &step{Stage: "failure", Text: "next: " + f.GetNext()})
 	}
 	for _, w := range m.GetStatus().GetWarnings() {
@@ -140,6 +144,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{audit}
 	case status.GetQuarantined() != "":
 		return []*provisionrv1.Remedy{replace}
+	case status.GetHold() != nil:
+		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
 	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
 		return []*provisionrv1.Remedy{remedy("machine adopt "+id+" --address ADDRESS", "prints the command that joins an existing machine")}
 	case phase <= provisionrv1.Phase_PHASE_LAUNCHING:

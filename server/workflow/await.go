@@ -127,7 +127,7 @@ func (a awaitReady) verify(ctx context.Context, x *executor) string {
 	failures := parallel(a.ids(x.Store.Read()), func(id string) string {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		return outcomeOf(x.Agents.Verify(ctx, id)).problem
+		return cmp.Or(outcomeOf(x.Agents.Verify(ctx, id)).problem, stillHeld(x.Store.Read().Machine(id)))
 	})
 	return cmp.Or(cmp.Or(failures...), a.unready(x.Store.Read()))
 }

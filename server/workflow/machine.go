@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/shebang"
 	"github.com/provisionr/provisionr/internal/text"
@@ -139,6 +140,8 @@ func (p *machinePlanner) advanceIdle() {
 	case p.stop != "" || p.halted:
 		p.set(runstate.Pending, "")
 	case p.paused() || p.added >= maxChange:
+	case p.waitsForHold():
+		p.setReason(findings.HoldLine(findings.Name(p.record), status.GetHold()))
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
 	case p.inTurns() && holder != p.name():
@@ -157,6 +160,7 @@ func (p *machinePlanner) start(delay time.Duration) {
 		m.Started = p.after(0)
 	}
 	if s := p.current(); s.GetWait() == nil {
+		p.warnOfOldAgent()
 		command := p.commandText()
 		p.started[command] = append(p.started[command], m.GetName())
 		p.added += len(command)
@@ -282,6 +286,8 @@ func (p *machinePlanner) advanceSettling() {
 	switch {
 	case p.ready() && !p.hasTurn():
 		p.end(runstate.Succeeded, "")
+	case p.ready() && p.halted && len(p.work.GetUndo()) > 0 && !p.step.GetUndoes():
+		p.end(runstate.Succeeded, "") // The pool may not be healthy before the undo of the machine that failed.
 	case gone(p.record):
 		p.end(runstate.Failed, "the machine was terminated")
 	case p.stop != "":
@@ -357,6 +363,7 @@ func (p *machinePlanner) command() (command, error) {
 			}
 		}
 	}
+	task.Held = p.holds()
 	c := command{machine: p.m.GetId(), task: task, secrets: r.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
 	c.addParameters(p.run)
 	return c, r.err

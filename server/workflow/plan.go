@@ -179,7 +179,8 @@ func (p *planner) condition() (bool, error) {
 
 // warn adds a warning to the current step, once.
 func (p *planner) warn(warning string) {
-	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(p.step.GetWarnings(), warning) {
+	known := slices.Contains(p.step.GetWarnings(), warning) || slices.Contains(p.change.GetStep().GetWarnings(), warning)
+	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !known {
 		s := p.editStep()
 		s.Warnings = append(slices.Clip(s.Warnings), warning)
 	}
@@ -202,7 +203,7 @@ func (p *planner) beginUndo() {
 		var touched []*provisionrv1.MachineRun
 		for _, m := range s.GetMachines() {
 			if m.GetStarted() != nil {
-				touched = append(touched, &provisionrv1.MachineRun{Id: m.GetId(), Name: m.GetName(), State: runstate.Pending, Attempt: 1})
+				touched = append(touched, p.undoOf(m))
 			}
 		}
 		if len(touched) > 0 {

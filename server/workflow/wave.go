@@ -40,6 +40,7 @@ func (p *planner) advanceMachines() {
 		w.machine(m).advance()
 	}
 	w.audit()
+	w.outwaitHolds()
 
 	pending := inState(p.step, runstate.Pending)
 	switch {
@@ -59,21 +60,25 @@ func (p *planner) advanceMachines() {
 	case !p.paused():
 		w.beginWave(pending)
 	}
+	if p.change.GetStep().GetEnded() != nil {
+		w.warnOfRepairs()
+	}
 }
 
 // beginWave queues the machines of the next wave, unless that has to wait for an approval or for their order.
 func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 	// Skipped machines fill no wave: the canary must be a machine that did the work.
 	finished := len(inState(w.step, runstate.Succeeded, runstate.Failed))
-	// Machines that a person retries complete their own wave first.
+	// Machines that a person retries, or that wait half done for their undo, complete their own wave first.
 	wave := filter(pending, func(m *provisionrv1.MachineRun) bool { return m.GetStarted() != nil })
 	if len(wave) == 0 {
 		if finished > 0 && !w.canaryApproved() {
 			return
 		}
-		wave = w.withoutLast(pending)
+		wave = w.heldLast(w.withoutLast(pending))
 	}
-	if w.inTurns() {
+	// The half-done machines of an undo have their turns already, and the pool may not be healthy while any of them waits.
+	if halfDone := w.step.GetUndoes() && len(wave) > 0 && wave[0].GetStarted() != nil; w.inTurns() && !halfDone {
 		size := change.UpTo(w.work.GetWaves(), finished+len(pending), finished) - finished
 		wave = wave[:min(size, len(wave))]
 	}

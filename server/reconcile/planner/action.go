@@ -54,6 +54,8 @@ const (
 	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline. EndTurn ends that: Pool, Machine, Since.
 	BeginTurn Op = "begin turn"
 	EndTurn   Op = "end turn"
+	// EndHold ends a hold that has run out: Machine.
+	EndHold Op = "end hold"
 	// Steer halts, resumes, resizes or completes a rollout: Pool, Steer.
 	Steer Op = "steer"
 	// Publish stores why a rollout is held back: Pool, Steer.
@@ -120,7 +122,7 @@ func (a Action) Key() string {
 	switch a.Op {
 	case Create, HandOver:
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
-	case Notice, Identify, Knock:
+	case Notice, Identify, Knock, EndHold:
 		return string(a.Op) + "/" + a.Machine
 	case EnsureFirewall, DeleteFirewall:
 		return "firewall/" + a.Provider + "/" + a.Pool

@@ -37,6 +37,8 @@ type budget struct {
 	// watched holds until when machines are watched, by id. firstWave is made on demand.
 	watched   map[string]time.Time
 	firstWave *bool
+	// upgrading is set while old agents are being upgraded, and none has failed to be.
+	upgrading bool
 	// served caches hasServer.
 	served *bool
 	// lost holds the machines that are out of service and queued for replacement.
@@ -143,7 +145,7 @@ func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) {
+	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) && !p.spared(m) {
 		b.lost = append(b.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }

@@ -154,6 +154,7 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	}
 	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
+	out.Released = known.Released
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, b.watched[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
@@ -175,6 +176,7 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
 	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
+	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
 	out.AtRest = view.Ready && settled && !pending
 	if s.outdated != "" && b.failures[try{view.Index, out.Wanted}] == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
@@ -214,8 +216,14 @@ func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
 func (b *budget) want(p *planner, s *slot) change.Want {
 	m := s.holder
 	status := m.GetStatus()
+	if status.GetHold() != nil || b.upgrading && b.upgradesFirst(p, m) {
+		return change.Want{}
+	}
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
 		return wantOf(w, m)
+	}
+	if p.Snapshot.RunHold(m) != nil {
+		return change.Want{}
 	}
 	if why := p.outdated(b, m); why != "" {
 		// A machine that is not ready is left to repair, and one that gets an heir waits for it.

@@ -153,6 +153,7 @@ func (b *budget) planHeirs(p *planner) {
 		s := b.slots[number]
 		switch {
 		case s == nil || s.holder == nil || !s.serves():
+		case b.view.Slot(number).Hold != nil:
 		case s.heir != nil:
 			b.promoteHeir(p, s)
 		case s.noticed != "" && announced > 0 && !b.view.Budget.MayReplace():

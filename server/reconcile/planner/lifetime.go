@@ -2,9 +2,11 @@ package planner
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -20,6 +22,7 @@ func (p *planner) planExpiry(b *budget) {
 	switch end := fleet.GetExpires().AsTime(); {
 	case fleet.GetExpired() && spec.GetJobs() != nil && len(p.holders)+b.leaving > 0:
 		// Its machines are finishing their jobs.
+	case p.due(end) && slices.ContainsFunc(slices.Collect(b.view.Slots()), poolview.Slot.HeldByHand):
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
 	case p.due(end.Add(-min(expiryWarning, spec.GetTtl().AsDuration()/4))):

@@ -32,10 +32,13 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 		return
 	}
 	id := m.GetMetadata().GetName()
+	p.planHold(m)
 	switch {
 	case status.GetPhase() == draining:
 		p.drain(b, m)
 		return
+	case status.GetHold() != nil:
+		p.recordNotice(m) // It is not removed, and only its phase is kept true.
 	case !state.IsMember(b.pool, m.GetSpec().GetIndex()):
 		if status.GetPhase() != ready && b.needsReconfiguration(m) && !b.allUpToDate(p) {
 			return // The remaining members are reconfigured first.

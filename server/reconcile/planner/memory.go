@@ -40,6 +40,9 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
+	// InMaintenance is set while the machine is down on purpose, or may be. Released is when that last ended.
+	InMaintenance bool
+	Released      time.Time
 	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
 	RestartedFor uint64
 	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.

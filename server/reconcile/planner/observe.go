@@ -61,6 +61,7 @@ func (mem *Memory) trackProgress(s *state.Snapshot, desiredHash func(machineID s
 			} else if known.BehindSince.IsZero() {
 				known.BehindSince = now
 			}
+			known.trackMaintenance(s.InMaintenance(m), now)
 			mem.trackServices(pool, m, desiredHash, now)
 			known.MayInterrupt = mayInterrupt(m, desiredHash, known.MayInterrupt || mem.observed.IsZero())
 			if status.GetReboot() == nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -39,6 +40,10 @@ func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repa
 		return repair{}
 	}
 	r := repair{at: p.patienceEnds(b, m)}
+	if hold := p.Snapshot.HoldOf(m); hold != nil {
+		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		return r
+	}
 	if p.stopped(m) {
 		return r
 	}
@@ -64,7 +69,7 @@ func (p *planner) patienceEnds(b *budget, m *provisionrv1.Machine) time.Time {
 	case p.stopped(m), p.heirs[id]:
 		wait = b.safety.silentAfter
 	}
-	end := seen.SilentSince.Add(wait)
+	end := later(seen.SilentSince, p.recall(id).Released).Add(wait)
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(b.safety.bootDeadline))
 	}
@@ -115,7 +120,7 @@ func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
 	seen, known := p.Presence[id]
 	switch {
 	// A provider that is down could not confirm a termination, and the machine may return with it.
-	case !known, !listing.Known, r.at.IsZero(), !p.due(r.at):
+	case !known, !listing.Known, p.Snapshot.HoldOf(m) != nil, r.at.IsZero(), !p.due(r.at):
 	case r.held != "":
 		p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
 	case r.restarts:

@@ -28,7 +28,7 @@ func (b *budget) upgradeOldAgents(p *planner) {
 		}
 		id, pool := m.GetMetadata().GetName(), b.pool.GetMetadata().GetName()
 		if asked := p.recall(id).Upgraded; !asked.IsZero() {
-			if p.due(asked.Add(UpgradeGrace)) {
+			if b.upgrading = !p.due(asked.Add(UpgradeGrace)); !b.upgrading {
 				p.warn("AgentOutdated", pool, m, fmt.Sprintf("the agent of %s is of an earlier release and could not be upgraded: %s; run `%s`",
 					m.GetSpec().GetSlot(), harm, feature.UpgradeCommand(pool)))
 			}
@@ -39,7 +39,7 @@ func (b *budget) upgradeOldAgents(p *planner) {
 			next = m
 		}
 	}
-	if next != nil {
+	if b.upgrading = next != nil; b.upgrading {
 		p.add(Action{Op: UpgradeAgent, Pool: b.pool.GetMetadata().GetName(), Machine: next.GetMetadata().GetName()})
 	}
 }
@@ -51,6 +51,8 @@ func (b *budget) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string {
 		return "it gets no changes, because it does not understand the pool's spec"
 	case phase == ready && agent != nil && !agent.GetTakesTurns():
 		return "it restarts services without waiting for a turn"
+	case b.upgradesFirst(p, m):
+		return "it starts the services again that a run stops"
 	}
 	return ""
 }

@@ -18,7 +18,8 @@ import (
 
 // New returns the command `machine`.
 func New(o *session.Options) *cobra.Command {
-	return session.Group("machine", "Adopt, reboot, replace or remove a machine", newAdopt(o), newUserData(o), newReboot(o), newReplace(o), newRemove(o))
+	return session.Group("machine", "Adopt, hold, reboot, replace or remove a machine",
+		newAdopt(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
 }
 
 func newAdopt(o *session.Options) *cobra.Command {

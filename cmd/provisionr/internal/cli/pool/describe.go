@@ -185,6 +185,9 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	if s.GetFailure() == nil {
 		d.Field("reason", s.GetReason())
 	}
+	if hold := s.GetHold(); hold != nil {
+		d.Field("hold", "for "+render.Age(hold.GetSince())+", "+findings.HoldLine(findings.Name(m), hold))
+	}
 	if s.GetStillServes() {
 		d.Field("serving", findings.StillServes)
 	}

@@ -22,6 +22,9 @@ func (m matrix) writeObjections(w io.Writer) {
 		render.WriteDetail(w, "run", "provisionr describe pool "+m.Pool.GetMetadata().GetName())
 	}
 	for _, machine := range m.Machines {
+		if hold := machine.GetStatus().GetHold(); hold != nil {
+			fmt.Fprintln(w, render.Clean(findings.HoldLine(findings.Name(machine), hold)))
+		}
 		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
 			render.WriteFailure(w, findings.Name(machine), objection)
 		}

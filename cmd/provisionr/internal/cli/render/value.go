@@ -54,7 +54,7 @@ func PoolCell(state string) Cell {
 func MachineMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
-	if healthy && turnMessage(s) != "" {
+	if healthy && s.GetHold() == nil && turnMessage(s) != "" {
 		return turnMessage(s)
 	}
 	return OwnMessage(m)
@@ -66,6 +66,8 @@ func OwnMessage(m *provisionrv1.Machine) string {
 	switch {
 	case s.GetQuarantined() != "":
 		return "quarantined: " + s.GetQuarantined()
+	case s.GetHold() != nil:
+		return strings.TrimSuffix(findings.Held(s.GetHold())+"; "+findings.Line(s.GetFailure()), "; ")
 	case s.GetFailure() != nil && s.GetStillServes():
 		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:

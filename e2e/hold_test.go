@@ -1,0 +1,50 @@
+//go:build machine
+
+package e2e
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+// coldCopy fails if the agent undoes the first command before the last one has looked.
+const coldCopy = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: cold-copy}
+spec:
+  steps:
+    - name: copy
+      machines:
+        names: [app-1]
+        waves: ["1"]
+        steps:
+          - run: [mv, /opt/use, /opt/use.aside]
+          - wait: {for: 1s}
+          - run: [test, "!", -e, /opt/use]
+`
+
+// holds checks that the agent repairs nothing for as long as a run or a person holds its machine, and no longer.
+func (d *dev) holds(t *testing.T) {
+	d.pv("apply", "-f", d.manifest(coldCopy), "--yes")
+	d.pv("workflow", "run", "cold-copy")
+	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
+
+	d.pv("machine", "hold", "app-1", "--reason", "a new disk")
+	d.pv("exec", "app-1", "--", "rm", "/opt/use")
+	d.eventually("app-1 is degraded and held", time.Minute, func() error {
+		if out := d.pv("get", "machines"); !strings.Contains(out, "degraded") || !strings.Contains(out, "held by admin") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	d.pv("exec", "app-1", "--", "test", "!", "-e", "/opt/use")
+	d.pv("machine", "release", "app-1")
+	d.pv("rollout", "status", "app", "--wait")
+	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
+	if events := d.pv("events"); !strings.Contains(events, "DownForMaintenance") {
+		t.Errorf("the events do not tell of the maintenance:\n%s", events)
+	}
+}

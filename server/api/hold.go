@@ -1,0 +1,47 @@
+package api
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+const (
+	defaultHold = time.Hour
+	maxHold     = 7 * 24 * time.Hour
+)
+
+// HoldMachine begins, changes or ends a person's hold, and returns the machine as it is then.
+func (s *machineService) HoldMachine(ctx context.Context, req *provisionrv1.HoldMachineRequest) (*provisionrv1.Machine, error) {
+	// Commit the id, because the name could pass to a replacement in the meantime.
+	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	lasts, err := bounded("duration", req.Duration, defaultHold, maxHold)
+	if err != nil {
+		return nil, err
+	}
+	hold := &raftlogv1.HoldMachine{Id: m.GetMetadata().GetName(), Reason: strings.Join(strings.Fields(req.Reason), " "), Force: req.Force}
+	switch run := findings.HoldingRun(m.GetStatus().GetHold()); {
+	case req.Release && run != "":
+		return nil, errs.New(errs.Conflict, "cannot release %s: run %s holds it", findings.Name(m), run).
+			WithHint("wait for the run, or end it with `provisionr workflow cancel %s`", run)
+	case req.Release:
+	case hold.Reason == "":
+		return nil, errs.New(errs.Invalid, "a hold needs a reason").WithHint("say what is being done: others will see it")
+	default:
+		hold.Until = timestamppb.New(time.Now().Add(lasts))
+	}
+	if _, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
+		return nil, err
+	}
+	return s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, hold.Id)
+}

@@ -1,0 +1,71 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// holdActions offers to hold a machine, or to change or end a person's hold.
+func holdActions(m *provisionrv1.Machine) []link {
+	base := "/machines/" + nameOf(m)
+	if hold := m.GetStatus().GetHold(); hold == nil || findings.HoldingRun(hold) != "" {
+		return []link{{Text: "Hold", URL: base + "/hold"}}
+	}
+	return []link{{Text: "Release", URL: base + "/release"}, {Text: "Extend hold", URL: base + "/hold"}}
+}
+
+func proposeHold(ctx context.Context, r *request) (*proposal, error) {
+	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_HoldMachine_FullMethodName, "Hold", "hold")
+	if err != nil {
+		return nil, err
+	}
+	form.command += " --reason REASON"
+	form.Effects = append(form.Effects,
+		"its agent repairs nothing, and it is not rebooted, replaced or removed, even if it is powered off",
+		"it counts against the pool's safety limits, so rollouts and runs may have to wait")
+	form.Fields = []field{
+		{Name: "reason", Label: "Reason", Help: "Others see it, with your name.", Required: true},
+		{Name: "for", Label: "Duration", Help: "From now, such as 30m or 2h; at most 168h.", Value: "1h", Required: true},
+		{Name: "force", Label: "Force", Help: "Hold it even beyond the safety limits, or while a run works on it.",
+			Value: "no", Choices: []string{"no", "yes"}, Required: true},
+	}
+	if hold := m.GetStatus().GetHold(); findings.HoldingRun(hold) == "" {
+		form.Fields[0].Value = hold.GetReason()
+	}
+	return form, nil
+}
+
+func holdMachine(ctx context.Context, r *request) (*page, error) {
+	lasts, err := time.ParseDuration(r.FormValue("for"))
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "%.40q is not a duration", r.FormValue("for")).WithHint("write it like 30m or 2h")
+	}
+	_, err = r.machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
+		Name: r.FormValue("id"), Reason: r.FormValue("reason"), Duration: durationpb.New(lasts), Force: r.FormValue("force") == "yes",
+		RequestId: r.requestID(),
+	})
+	return r.machineDone("The machine is held."), err
+}
+
+func proposeRelease(ctx context.Context, r *request) (*proposal, error) {
+	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_HoldMachine_FullMethodName, "Release", "release")
+	if err != nil {
+		return nil, err
+	}
+	form.Effects = []string{"its agent undoes whatever differs from the manifest, and changes that waited go on"}
+	if hold := m.GetStatus().GetHold(); hold != nil {
+		form.Effects = append(form.Effects, "it is no longer "+findings.Held(hold))
+	}
+	return form, nil
+}
+
+func releaseMachine(ctx context.Context, r *request) (*page, error) {
+	_, err := r.machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{Name: r.FormValue("id"), Release: true, RequestId: r.requestID()})
+	return r.machineDone("The machine is released."), err
+}

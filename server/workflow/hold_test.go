@@ -1,0 +1,150 @@
+package workflow
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// holdsOf follows the run until it has ended, and returns the commands that a machine started, with "held" and "free" at each change.
+func (w *world) holdsOf(slot string) (story []string) {
+	for held, told := false, 0; !runstate.Final(w.run().GetState()); time.Sleep(10 * time.Millisecond) {
+		if s := w.Read(); held != (s.RunHold(s.MachineNamed(slot)) != nil) {
+			held = !held
+			story = append(story, map[bool]string{true: "held", false: "free"}[held])
+		}
+		commands := w.commands()
+		story, told = append(story, commands[told:]...), len(commands)
+	}
+	return story
+}
+
+func TestWhenARunHolds(t *testing.T) {
+	for name, c := range map[string]struct {
+		fields string
+		want   []string
+	}{
+		"across waits": {`waves: ["1"], steps: [{run: [a]}, {wait: {for: 3s}}, {run: [b]}]`, []string{"held", "web-1 a", "web-1 b", "free"}},
+		"not while converging": {`waves: ["1"], steps: [{run: [a]}, {action: converge}, {run: [b]}]`,
+			[]string{"held", "web-1 a", "free", "held", "web-1 b", "free"}},
+		"not after a boot": {`waves: ["1"], steps: [{run: [a]}, {action: reboot}, {wait: {for: 3s}}, {run: [b]}]`,
+			[]string{"held", "web-1 a", "free", "held", "web-1 b", "free"}},
+		"across retries, until it fails": {`waves: ["1"], steps: [{run: [bad], retries: 1}]`, []string{"held", "web-1 bad", "web-1 bad", "free"}},
+		"until the undo":                 {`waves: ["1"], steps: [{run: [bad]}], undo: [{run: [b]}]`, []string{"held", "web-1 bad", "web-1 b", "free"}},
+		"not without waves":              {`steps: [{run: [a]}]`, []string{"web-1 a"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, func(w *world) {
+				w.fail("web-1 bad")
+				w.launch(onWeb(c.fields))
+				if got := w.holdsOf("web-1"); !slices.Equal(got, c.want) {
+					t.Errorf("got %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestHalfDoneMachineIsUndoneFirst(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.fail("web-2 change")
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
+		w.reaches(runstate.Failed, "")
+		w.ran("web-1 change", "web-2 change", "web-2 undo", "web-1 undo")
+		w.heldBudget()
+	})
+}
+
+// hold holds a machine as ann, or releases it if lasts is 0.
+func (w *world) hold(slot string, lasts time.Duration) error {
+	c := &raftlogv1.HoldMachine{Id: w.id(slot), Reason: "a new disk"}
+	if lasts > 0 {
+		c.Until = timestamppb.New(time.Now().Add(lasts))
+	}
+	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: c}})
+}
+
+func twoAtATime(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32(2)) }
+
+func TestHoldCountsAgainstTheBudget(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.must(w.hold("web-2", time.Hour))
+		w.refused(w.hold("web-1", time.Hour), "safety.maxUnavailable (1)")
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [a]}]`))
+		time.Sleep(time.Minute)
+		w.ran()
+		w.contains(w.Read().Pool("web").GetRollout().GetWait().GetMessage(), "provisionr machine release web-2")
+		w.must(w.hold("web-2", 0))
+		w.reaches(runstate.Succeeded, "")
+	})
+}
+
+func TestWavesGoAroundAHeldMachineUntilItsHoldExpires(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.Pool("web", 2, twoAtATime)
+		w.must(w.hold("web-1", 5*time.Minute))
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [a]}]`))
+		time.Sleep(4 * time.Minute)
+		w.ran("web-2 a")
+		w.contains(state.CurrentStep(w.run()).GetMachines()[0].GetReason(), "provisionr machine release web-1")
+		w.reaches(runstate.Succeeded, "")
+		if got := w.events("HoldExpired"); len(got) != 1 {
+			t.Errorf("got events %q, want one", got)
+		}
+	})
+}
+
+func TestRolloutGoesAroundAHeldMachine(t *testing.T) {
+	inWorld(t, 3, func(w *world) {
+		w.must(w.hold("web-1", time.Hour))
+		w.Pool("web", 3, twoAtATime, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/x"}} })
+		time.Sleep(30 * time.Minute)
+		pool := w.Read().Pool("web")
+		view := poolview.Of(w.Read(), pool)
+		if view.UpToDate != 2 || view.Slot(1).Wanted != 1 || pool.GetRollout().GetHalted() != "" {
+			t.Errorf("want all but web-1 up to date:\n%s", w.Describe())
+		}
+		w.contains(view.Status().GetMessage(), "provisionr machine release web-1")
+		w.must(w.hold("web-1", 0))
+		w.Until("the pool is ready", w.PoolReady("web", 3))
+	})
+}
+
+func TestHeldMachineIsKeptWhileItIsOffAndForAWhileAfter(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		id := w.id("web-1")
+		w.must(w.hold("web-1", 2*time.Hour))
+		w.destroy("web-1")
+		time.Sleep(time.Hour)
+		w.must(w.hold("web-1", 0))
+		time.Sleep(10 * time.Second)
+		if phase := w.Read().Machine(id).GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_UNREACHABLE || w.events("MachineUnreachable") != nil {
+			t.Errorf("got phase %v and events %q, want an unreachable machine and no alarm", phase, w.events("MachineUnreachable"))
+		}
+		w.Until("web-1 is replaced", func(*state.Snapshot) bool { return w.id("web-1") != id })
+	})
+}
+
+func TestShrinkingSparesAHeldMachine(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		id := w.id("web-2")
+		w.must(w.hold("web-2", time.Hour))
+		for _, size := range []uint32{1, 0} {
+			w.Pool("web", size, oneAtATime)
+			time.Sleep(5 * time.Minute)
+			if phase := w.Read().Machine(id).GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_READY {
+				t.Errorf("at size %d, got phase %v, want ready", size, phase)
+			}
+		}
+		w.must(w.hold("web-2", 0))
+		w.Until("web-2 is gone", func(s *state.Snapshot) bool { return gone(s.Machine(id)) })
+	})
+}
