@@ -63,6 +63,7 @@ func TestWorkflows(t *testing.T) {
 		{"rolling-restart", (*dev).rollingRestart},
 		{"values", (*dev).valuesStayValues},
 		{"holds", (*dev).holds},
+		{"processes", (*dev).commandProcesses},
 		{"renew-secret", (*dev).renewSecret},
 		{"security-updates", (*dev).securityUpdates},
 		{"retire-machine", (*dev).retireMachine},

@@ -82,7 +82,7 @@ func (t *Tasks) watch(ctx context.Context, id string) error {
 	if !t.unfinished(id) {
 		return nil
 	}
-	result := &agentv1.TaskResult{State: Unknown, Logged: true, Error: "the machine restarted, or the command's supervisor was killed"}
+	result := &agentv1.TaskResult{State: Unknown, Logged: true, Error: "the machine restarted while the command was running, or its supervisor was killed"}
 	unit, err := t.host.Units.Unit(t.life, scope(id))
 	if err == nil && (unit.Runs() || unit.Changing()) {
 		err = t.host.Units.Stop(t.life, scope(id))

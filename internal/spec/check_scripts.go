@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/schedule"
 	"github.com/provisionr/provisionr/internal/schedule/job"
+	"github.com/provisionr/provisionr/internal/shebang"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -16,6 +17,8 @@ func checkCommands(d *document, spec *provisionrv1.PoolSpec) {
 	inputs := restartSources(spec)
 	for i, c := range spec.Commands {
 		p := at("spec.commands", i)
+		checkShebang(d, join(p, "run"), c.Run)
+		checkShebang(d, join(p, "test"), c.Test)
 		switch {
 		case c.Creates == "" && c.Test == "":
 			d.complain(p, "add creates with a path that the script fills, or test with a script that succeeds once the work is done",
@@ -77,10 +80,17 @@ func follows(unit, other string) bool {
 	return base(unit) == base(other) || strings.HasSuffix(base(other), "@") && strings.HasPrefix(unit, base(other))
 }
 
+func checkShebang(d *document, path, script string) {
+	if err := shebang.Check(script); err != nil {
+		d.complain(path, "", "cannot run, because %v", err)
+	}
+}
+
 func checkTimers(d *document, spec *provisionrv1.PoolSpec) {
 	d.unique("spec.timers", len(spec.Timers), func(i int) (string, string) { return "name", spec.Timers[i].Name })
 	for i, t := range spec.Timers {
 		p := at("spec.timers", i)
+		checkShebang(d, join(p, "run"), t.Run)
 		if _, err := schedule.Calendar(t.Schedule); err != nil {
 			d.complain(join(p, "schedule"), errs.HintOf(err), "%v", err)
 		}

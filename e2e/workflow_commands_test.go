@@ -1,0 +1,45 @@
+//go:build machine
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// processes has a bash script that restarts the agent and leaves a daemon, and one that times out with children that have left its
+// account, its session and its scope.
+const processes = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: processes}
+spec:
+  steps:
+    - name: run
+      machines:
+        pool: app
+        steps:
+          - script: |
+              #!/bin/bash
+              [[ $- == *e* ]] || exit 9
+              nohup sh -c 'echo $$ >/run/daemon; while echo tick; do sleep 0.1; done' &
+          - script: systemctl restart provisionr-agent
+          - script: |
+              trap 'touch /run/trapped' TERM
+              (setsid systemd-run --scope sleep 301 &)
+              su nobody -s /bin/sh -c 'sleep 301' &
+              wait
+            timeout: 4s
+`
+
+func (d *dev) commandProcesses(t *testing.T) {
+	d.pv("apply", "-f", d.manifest(processes), "--yes")
+	if out, err := d.try("workflow", "run", "processes"); err == nil {
+		t.Fatalf("the run has not timed out:\n%s", out)
+	}
+	if out := d.pv("workflow", "show", "processes-1"); !strings.Contains(out, "killed") {
+		t.Errorf("want a command to be killed:\n%s", out)
+	}
+	const left = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
+	d.appsPrint(left, "/run/trapped daemon", "/run/trapped daemon")
+}
