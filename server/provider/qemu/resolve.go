@@ -88,6 +88,9 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if accelerator == tcg {
 		offer.Warnings = append(offer.Warnings, "this host's processor has no virtualization that QEMU can use: machines are emulated, and take a minute to boot")
 	}
+	if warning := image.NoLoader(); warning != "" && w.GetImage().GetUrl() == "" {
+		offer.Warnings = append(offer.Warnings, warning)
+	}
 	return offer, nil
 }
 
@@ -225,7 +228,11 @@ func (o *order) checkMemory() error {
 func (p *Provider) ensureImage(ctx context.Context, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) (image.Image, error) {
 	if i.GetUrl() == "" {
 		release, _ := rootfs.Find(os.GetDistribution(), os.GetRelease()) // validated by checkSupported
-		return p.builder.Ensure(ctx, release)
+		built, err := p.builder.Ensure(ctx, release)
+		if err != nil {
+			return built, err
+		}
+		return image.WithLoader(ctx, built)
 	}
 	found, err := p.fetcher.Ensure(ctx, image.Source{URL: i.GetUrl(), SHA256: i.GetSha256()})
 	if err != nil {

@@ -19,14 +19,14 @@ type Image struct {
 	Path, Format string
 	// Size of the disk in bytes, as the machine sees it.
 	Size int64
-	// Kernel is the path of the kernel to boot; empty for an image that boots by itself, from its boot sector.
+	// Kernel is the path of the kernel or the loader to start; empty for an image that boots by itself, from its boot sector.
 	Kernel string
 	// Append is the kernel's command line.
 	Append string
 }
 
 // toolsHint names the Debian packages of everything that is run.
-const toolsHint = "apt-get install qemu-system-x86 qemu-utils xorriso e2fsprogs"
+const toolsHint = "apt-get install qemu-system-x86 qemu-utils xorriso e2fsprogs grub-pc-bin"
 
 // Tools reports the first program that virtual machines need and that this host lacks.
 func Tools() error {

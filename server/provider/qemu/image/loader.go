@@ -1,0 +1,59 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/provisionr/provisionr/server/provider/host/files"
+)
+
+// grubModules is where the package grub-pc-bin puts what a loader is made of.
+const grubModules = "/usr/lib/grub/i386-pc/biosdisk.mod"
+
+// loaderCommands print a failure on the console and start again: on a busy host, the firmware's reads of the disk can time out.
+const loaderCommands = `serial
+terminal_output serial
+linux (hd0)/vmlinuz %s
+boot
+sleep 5
+reboot
+`
+
+// NoLoader returns a warning if this host cannot give built images a loader, or "".
+func NoLoader() string {
+	if _, err := os.Stat(grubModules); err != nil {
+		return "new machines always boot their image's kernel, even after a kernel update: install grub-pc-bin on the provider's host"
+	}
+	return ""
+}
+
+// WithLoader makes a built image boot the kernel that is installed on the machine's own disk, so that an update of it takes effect. QEMU
+// starts GRUB in the place of a kernel. If [NoLoader] warns, the image is returned as it is.
+func WithLoader(ctx context.Context, i Image) (Image, error) {
+	if NoLoader() != "" {
+		return i, nil
+	}
+	dir := filepath.Dir(i.Path)
+	config, loader := filepath.Join(dir, "loader.cfg"), filepath.Join(dir, "loader")
+	lock, err := files.Acquire(ctx, loader+".lock", func() {})
+	if err != nil {
+		return Image{}, err
+	}
+	defer lock.Release()
+	i.Kernel = loader
+	if _, err := os.Stat(loader); err == nil {
+		return i, nil
+	}
+	if err := os.WriteFile(config, fmt.Appendf(nil, loaderCommands, i.Append), 0o644); err != nil {
+		return Image{}, err
+	}
+	_, err = Run(ctx, "grub-mkimage", "-O", "i386-pc", "-p", "(hd0)/boot", "-c", config, "-o", loader+".new",
+		"serial", "terminal", "biosdisk", "ext2", "linux", "boot", "sleep", "reboot")
+	if err != nil {
+		return Image{}, err
+	}
+	return i, errors.Join(files.Sync(loader+".new"), os.Rename(loader+".new", loader))
+}
