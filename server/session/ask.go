@@ -20,15 +20,15 @@ const (
 )
 
 // Ask sends a request to an agent that is connected to this member, and assigns its id. Errors have kind NotFound without a session;
-// Canceled if the session ends first, which the request itself may cause; Timeout without an answer, for example from an agent that
-// predates the request; and Conflict if the agent refuses or a reboot names an earlier boot.
+// Canceled if the session ends first, which the request itself may cause, or if a reboot names an earlier boot; Timeout without an
+// answer, for example from an agent that predates the request; and Conflict if the agent refuses.
 func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s, err := h.session(machineID)
 	if err != nil {
 		return nil, err
 	}
 	if r := ask.GetReboot(); r != nil && r.GetBootId() != s.boot {
-		return nil, errs.New(errs.Conflict, "%s has already rebooted", s.slot)
+		return nil, errs.New(errs.Canceled, "%s has already rebooted", s.slot)
 	}
 	if size := proto.Size(ask); size > maxAsk {
 		return nil, errs.New(errs.Exhausted, "cannot ask %s: the request has %d bytes, more than %d", s.slot, size, maxAsk)

@@ -91,7 +91,7 @@ func TestAsk(t *testing.T) {
 	})
 	t.Run("reboot of another boot", func(t *testing.T) {
 		_, err := m.Ask(t.Context(), a.id, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{BootId: "boot-0"}}})
-		if !errs.Is(err, errs.Conflict) {
+		if !errs.Is(err, errs.Canceled) {
 			t.Errorf("error %v", err)
 		}
 	})
