@@ -203,6 +203,10 @@ released: ## Build the earlier versions that the upgrade tests start from, into 
 test-machine-long: released build ## Run the tests that boot real machines at full depth (root, long)
 	$(call tests,machine) -count=1 -tags machine,long -timeout 180m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
+.PHONY: test-jobs
+test-jobs: test-prerequisites build ## Run the five jobs of examples/jobs from the console, on booted machines (root, long)
+	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e
+
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED, in CLUSTERS clusters at once (root)
 	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -clusters $${CLUSTERS:-1} -seed $${SEED:-1}

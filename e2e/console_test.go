@@ -26,14 +26,18 @@ func TestConsole(t *testing.T) {
 	if suite == "pictures" { // Every picture shows the cluster's name.
 		flags = append(flags, "--name", "staging")
 	}
-	d := startDev(t, flags...)
+	startDev(t, flags...).browse(t, issuer.URL, "--project", suite)
+}
+
+// browse runs Playwright with arguments against the cluster's console. The issuer's URL may be empty.
+func (d *dev) browse(t *testing.T, issuer string, args ...string) {
 	api := d.api(1)
 	npm := func(t *testing.T, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "npm", append([]string{"--no-update-notifier"}, args...)...)
 		out := t.Output()
 		cmd.Dir, cmd.Stdout, cmd.Stderr = "console", out, out
-		cmd.Env = append(d.env(), "CONSOLE_URL=https://"+api+"/", "ISSUER_URL="+issuer.URL)
+		cmd.Env = append(d.env(), "CONSOLE_URL=https://"+api+"/", "ISSUER_URL="+issuer)
 		if err := cmd.Run(); err != nil {
 			t.Fatalf("npm %s: %v", strings.Join(args, " "), err)
 		}
@@ -42,8 +46,8 @@ func TestConsole(t *testing.T) {
 	npm(t, "run", "lint")
 	t.Run("browser", func(t *testing.T) {
 		// Chromium aborts its requests when the host's interfaces change, as they do whenever any test starts a machine.
-		isolateNetwork(t, api, strings.TrimPrefix(issuer.URL, "http://"))
-		npm(t, "test", "--", "--project", suite)
+		isolateNetwork(t, append(strings.Fields(strings.TrimPrefix(issuer, "http://")), api)...)
+		npm(t, append([]string{"test", "--"}, args...)...)
 	})
 }
 

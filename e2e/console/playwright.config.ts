@@ -23,6 +23,7 @@ export default defineConfig({
     { name: "tests", testMatch: "*.spec.ts", dependencies: ["scene"] },
     { name: "screenshots", testMatch: "screenshots.ts", dependencies: ["scene"] },
     { name: "pictures", testMatch: "pictures.ts" },
+    { name: "jobs", testMatch: "jobs.ts" },
     { name: "bench", testMatch: "bench.ts" },
   ],
 });

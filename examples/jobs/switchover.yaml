@@ -1,0 +1,30 @@
+# Swaps the roles of the servers of db.yaml without losing a transaction. There is never more than one primary.
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: switchover}
+spec:
+  description: Make the standby the primary, and the primary its standby
+  steps:
+    - {name: roles, workflow: {name: db-roles}}
+    - name: confirm
+      approve: {message: 'Move the primary from {{ output "roles.primary" }} to {{ output "roles.standby" }}?', notStarter: true}
+    - name: demote
+      onFailure: pause
+      machines:
+        names: ['{{ output "roles.primary" }}']
+        waves: ["1"]
+        steps:
+          - script: |
+              systemctl stop db
+              touch /srv/db/data/standby.signal
+              /usr/lib/postgresql/15/bin/pg_controldata /srv/db/data | sed -n 's/^Latest checkpoint location: *//p'
+              systemctl start db
+    - name: promote
+      onFailure: pause
+      machines:
+        names: ['{{ output "roles.standby" }}']
+        steps:
+          - script: echo "SELECT pg_last_wal_replay_lsn() > :'last'" | sql -v last="$OUTPUT_demote" | grep -qx t
+            retries: 5
+          - script: sql -c 'SELECT pg_promote()' | grep -qx t
+    - {name: verify, workflow: {name: db-roles}}
