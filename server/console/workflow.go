@@ -6,9 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // recentRuns bounds the runs on a workflow's page.
@@ -41,14 +42,15 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 	if err := cmp.Or(errWorkflow, errRuns); err != nil {
 		return nil, err
 	}
-	manifest, err := spec.Manifest(state.ObjectOf(w))
+	manifest, err := spec.Manifest(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: w}})
 	if err != nil {
 		return nil, err
 	}
-	v := workflowView{Workflow: w, Role: state.RoleName(state.RoleOf(w.GetSpec().GetRole())), Runs: runs.GetRuns(), Manifest: string(manifest)}
+	role := max(w.GetSpec().GetRole(), provisionrv1.Role_ROLE_OPERATOR)
+	v := workflowView{Workflow: w, Role: word(role), Runs: runs.GetRuns(), Manifest: string(manifest)}
 	v.Attention = r.triggersOf(w)
 	for _, step := range w.GetSpec().GetSteps() {
-		unnamed := state.ShallowCopy(step)
+		unnamed := proto.CloneOf(step)
 		unnamed.Name = ""
 		text, err := spec.Marshal(unnamed)
 		if err != nil {
@@ -57,7 +59,7 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 		v.Steps = append(v.Steps, definedStep{step.GetName(), strings.TrimSuffix(string(text), "\n")})
 	}
 	for _, trigger := range w.GetSpec().GetTriggers() {
-		alone := state.ShallowCopy(w)
+		alone := proto.CloneOf(w)
 		alone.Spec = &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{trigger}}
 		v.Triggers = append(v.Triggers, definedTrigger{trigger, head(nextFirings(alone, time.Now()), 3)})
 	}
