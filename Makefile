@@ -293,8 +293,8 @@ bench-hadoop: test-prerequisites build ## Time from apply to the first finished 
 	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
-bench-workflow: ## Measure starting a workflow run with a full history, beside an empty one
-	@go test -run '^$$' -bench Start -benchtime 2000x ./server/workflow
+bench-workflow: ## Measure starting a workflow run with a full history, and what output adds to the Raft log
+	@go test -run CostOfOutput -bench Start -benchtime 2000x ./server/workflow
 
 .PHONY: bench-console
 bench-console: test-prerequisites build ## Measure the console with a pool of 1,000 machines (root)

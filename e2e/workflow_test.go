@@ -60,6 +60,7 @@ func TestWorkflows(t *testing.T) {
 	}{
 		{"support-bundle", (*dev).supportBundle},
 		{"reviewed plan", (*dev).reviewedPlan},
+		{"output", (*dev).liveOutput},
 		{"rolling-restart", (*dev).rollingRestart},
 		{"values", (*dev).valuesStayValues},
 		{"holds", (*dev).holds},

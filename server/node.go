@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/member"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/runlog"
 	"github.com/provisionr/provisionr/server/session"
 )
 
@@ -28,7 +30,9 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	if err != nil {
 		return err
 	}
-	rpc := member.NewServer(member.NewService(membership{s.node, s}, s.hub), options...)
+	service := member.NewService(membership{s.node, s}, s.hub)
+	service.ReadCopy = s.copies().Read
+	rpc := member.NewServer(service, options...)
 	c := &s.config
 	s.providers, err = hosting.New(hosting.Config{
 		Kinds: c.Kinds, Store: s.store, Conns: s.conns, Leads: s.node.IsLeader,
@@ -40,6 +44,11 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	}
 	serveGRPC(ctx, group, rpc, listener)
 	return nil
+}
+
+// copies is where this member keeps the output of workflow commands.
+func (s *Server) copies() runlog.Copies {
+	return runlog.Copies(filepath.Join(s.config.DataDir, "output"))
 }
 
 // stopGrace is how long calls may take to finish when the server stops.

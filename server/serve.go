@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/server/fleet"
 	"github.com/provisionr/provisionr/server/provider/hosting"
 	"github.com/provisionr/provisionr/server/reconcile"
+	"github.com/provisionr/provisionr/server/runlog"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/signin"
 	"github.com/provisionr/provisionr/server/state"
@@ -39,6 +40,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err != nil {
 		return err
 	}
+	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.fleet, Logger: s.config.Logger.With("part", "output")})
 	group.Go(func() error { return s.fleet.Run(ctx) })
 	group.Go(func() error { return s.hub.Run(ctx) })
 	if err := s.serveAgents(ctx, group, hosts); err != nil {
@@ -116,7 +118,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
-		TestNotice: s.testNotice,
+		TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
@@ -163,8 +165,9 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	group.Go(func() error { return s.node.LeaderLoop(ctx, s.zoneKeys.Keep) })
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.member.Commit, Notify: s.warner.TellOfRun,
+		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs,
 	})
+	group.Go(func() error { return s.logs.Run(ctx) })
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })
 	if s.tracer != nil {
 		group.Go(func() error { return s.node.LeaderLoop(ctx, s.tracer.Follow) })

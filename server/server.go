@@ -29,6 +29,7 @@ import (
 	"github.com/provisionr/provisionr/server/member"
 	"github.com/provisionr/provisionr/server/notify"
 	"github.com/provisionr/provisionr/server/provider/hosting"
+	"github.com/provisionr/provisionr/server/runlog"
 	"github.com/provisionr/provisionr/server/session"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/tracing"
@@ -51,6 +52,7 @@ type Server struct {
 	names     *dnszone.Service
 	hub       *session.Hub
 	fleet     *fleet.Fleet
+	logs      *runlog.Logs
 	providers *hosting.Providers
 	agents    *boot.Agents
 	// actor makes changes on behalf of workflow runs.

@@ -16,7 +16,7 @@ func TestLayers(t *testing.T) {
 		{"foundation", "state feature seal alpn audit boot provider"},
 		{"derivation", "poolview change scaling dnszone reach desired plan why watch fsm/rules reconcile/planner"},
 		{"replication", "fsm consensus ca member cluster"},
-		{"action", "reconcile provider/* inquiry session fleet workflow zonekeys notify backup"},
+		{"action", "reconcile provider/* inquiry session fleet workflow runlog zonekeys notify backup"},
 		{"service", "auth signin api rest console metrics tracing"},
 		{"wiring", "."},
 	}

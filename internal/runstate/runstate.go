@@ -31,6 +31,9 @@ const (
 	Unknown = "unknown"
 )
 
+// StoredLog begins the log ID that GetWorkflowOutput gives a command whose output is in the run's record, as it was up to 0.2.0.
+const StoredLog = "stored."
+
 // Final reports whether a run in this state has ended.
 func Final(state string) bool {
 	return state == Succeeded || state == Failed || state == Rejected || state == Expired || state == Cancelled

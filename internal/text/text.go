@@ -3,7 +3,10 @@ package text
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
+	"sync"
+	"unicode"
 )
 
 // Head returns at most the first n bytes of s, ending at a character boundary. Invalid bytes become U+FFFD.
@@ -25,6 +28,20 @@ func Clip(s string, most int) string {
 func LastLine(s string) string {
 	s = strings.TrimSpace(s)
 	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
+}
+
+// terminalCodes matches ECMA-48 control sequences and strings, and control characters other than tab and newline.
+var terminalCodes = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[\x00-\x08\x0b-\x1f\x7f-\x9f]`)
+})
+
+// Plain returns a program's output without what would control a terminal. Invalid bytes become U+FFFD.
+func Plain(output string) string {
+	output = strings.ToValidUTF8(output, "\uFFFD")
+	if !strings.ContainsFunc(output, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }) {
+		return output
+	}
+	return terminalCodes().ReplaceAllString(output, "")
 }
 
 // ShellQuote makes s one word for a shell (POSIX Shell Command Language, section 2.2.2).

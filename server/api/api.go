@@ -21,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/inquiry"
 	"github.com/provisionr/provisionr/server/rest"
+	"github.com/provisionr/provisionr/server/runlog"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/watch"
 )
@@ -128,6 +129,7 @@ type Config struct {
 	Agents    Agents
 	Consoles  Consoles
 	Providers inquiry.Providers
+	Logs      *runlog.Logs
 	// Seed returns the server addresses and pins for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// Adoption returns the location of a static machine's join script.

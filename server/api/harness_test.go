@@ -30,6 +30,7 @@ import (
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/ca"
 	"github.com/provisionr/provisionr/server/fsm"
+	"github.com/provisionr/provisionr/server/runlog"
 	"github.com/provisionr/provisionr/server/seal"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -180,6 +181,7 @@ func newCluster(t *testing.T) *cluster {
 	api, err := New(Config{
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
 		ZoneKeys:  fakeZoneKeys{},
+		Logs:      runlog.New(runlog.Config{State: c.store}),
 		Providers: &c.clouds, Adoption: anyAdoption, Seed: func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
 		Future: c.future, Preview: preview, AgentProgram: agentProgram,
 		Fault:   func() error { return c.fault },

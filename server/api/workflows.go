@@ -202,12 +202,12 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return withPermittedPlans(ctx, runDetails(run, mayOperate(ctx, run))), nil
+			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return withPermittedPlans(ctx, runDetails(run, mayOperate(ctx, run))), nil
+			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -239,6 +239,10 @@ func (s *workflowService) operableRun(ctx context.Context, name string) (*provis
 	if err != nil {
 		return nil, err
 	}
+	return operableIn(ctx, snapshot, name)
+}
+
+func operableIn(ctx context.Context, snapshot *state.Snapshot, name string) (*provisionrv1.WorkflowRun, error) {
 	run := snapshot.Run(name)
 	if run == nil && snapshot.Workflow(name) != nil {
 		return nil, errs.New(errs.NotFound, "%s is a workflow, not a run", name).

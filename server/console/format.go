@@ -23,7 +23,7 @@ func templateFuncs() template.FuncMap {
 		"ago":         func(t time.Time) string { return relative(time.Since(t)) },
 		"bytes":       findings.Bytes,
 		"failureOf":   findings.OnSlot,
-		"headline":    func(slot string, f *provisionrv1.Failure) string { return plainText(findings.Headline(slot, f)) },
+		"headline":    func(slot string, f *provisionrv1.Failure) string { return text.Plain(findings.Headline(slot, f)) },
 		"stillServes": func() string { return findings.StillServes },
 		"held":        findings.Held,
 		"usage":       findings.Usage,
@@ -44,7 +44,7 @@ func templateFuncs() template.FuncMap {
 		"join":    strings.Join,
 		"lines":   diffLines,
 		"method":  func(full string) string { return strings.TrimPrefix(full, "/provisionr.v1.") },
-		"plain":   plainText,
+		"plain":   text.Plain,
 		"split":   strings.Split,
 		"tone":    tone,
 		"value":   linediff.Value,
@@ -111,11 +111,6 @@ func elapsed(start, end *timestamppb.Timestamp) string {
 	return duration(cmp.Or(end, timestamppb.Now()).AsTime().Sub(start.AsTime()))
 }
 
-// terminalCodes matches ECMA-48 control sequences, and control characters other than tab and newline.
-var terminalCodes = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f]`)
-
-func plainText(output string) string { return terminalCodes.ReplaceAllString(output, "") }
-
 type diffLine struct{ Class, Text string }
 
 func diffLines(diff string) []diffLine {
@@ -140,7 +135,7 @@ func command(verb string, args ...string) string {
 	words := []string{"provisionr", verb}
 	for _, arg := range args {
 		if !shellSafe.MatchString(arg) {
-			arg = text.ShellQuote(plainText(arg))
+			arg = text.ShellQuote(text.Plain(arg))
 		}
 		words = append(words, arg)
 	}

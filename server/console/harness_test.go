@@ -32,6 +32,8 @@ type fixture struct {
 	// writes names the methods that were called to change something.
 	writes []string
 	events chan struct{}
+	// output is that of every run.
+	output []*provisionrv1.WorkflowOutput
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -110,7 +112,10 @@ func populated(zero protoreflect.Value) protoreflect.Value {
 	return zero
 }
 
-func (f *fixture) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (f *fixture) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	if method == provisionrv1.WorkflowService_GetWorkflowOutput_FullMethodName {
+		return &outputStream{pieces: f.output}, nil
+	}
 	return eventStream{events: f.events, done: ctx.Done()}, f.answer(nil, nil)
 }
 

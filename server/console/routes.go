@@ -71,6 +71,8 @@ func (c *console) routes() http.Handler {
 		mux.Handle("POST "+path, c.serve(a.submit))
 	}
 	mux.HandleFunc("GET /assets/{name}", serveAsset)
+	mux.HandleFunc("GET /runs/{name}/output.txt", c.streamOutput(downloadOutput))
+	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.streamOutput(followOutput))
 	mux.HandleFunc("GET /changes", c.waitForChange)
 	mux.HandleFunc("POST /preferences", setPreferences)
 	mux.Handle("GET /sign-in", http.RedirectHandler("/", http.StatusSeeOther))

@@ -11,9 +11,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxOutput bounds the command output on a run's page, in bytes. Further machines link to a page with only their own.
-const maxOutput = 512 << 10
-
 type runView struct {
 	Run    *provisionrv1.WorkflowRun
 	Gate   *provisionrv1.Gate
@@ -24,19 +21,19 @@ type runView struct {
 	// Only names the machine that is shown. Empty means all.
 	Only       string
 	SeesOutput bool
+	Output     runOutput
 }
 
 type stepView struct {
 	*provisionrv1.StepRun
 	Parts paged[*provisionrv1.MachineRun]
-	// Omitted holds the IDs of the machines whose output does not fit.
-	Omitted map[string]bool
 	// Child names the run that the step started, if any.
 	Child string
 }
 
 func (r *request) getRun(ctx context.Context) (*provisionrv1.WorkflowRun, error) {
-	return r.workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: r.name(), Wait: durationpb.New(0), Consistency: local})
+	req := &provisionrv1.GetWorkflowRunRequest{Name: r.name(), Wait: durationpb.New(0), Consistency: local, OmitOutput: true}
+	return r.workflows.GetWorkflowRun(ctx, req)
 }
 
 func currentStep(run *provisionrv1.WorkflowRun) *provisionrv1.StepRun {
@@ -61,6 +58,9 @@ func runPage(ctx context.Context, r *request) (*page, error) {
 	}
 	v := &runView{Run: run, Gate: openGate(run), Only: r.FormValue("machine"), SeesOutput: r.mayOperate(run.GetSpec().GetRole())}
 	v.addSteps(r.URL)
+	if v.SeesOutput {
+		v.Output = r.outputOf(ctx, v)
+	}
 	if r.mayOperate(v.Gate.GetApproval().GetRole()) {
 		v.Answer = []link{{Text: "Approve or reject", URL: "/runs/" + nameOf(run) + "/answer", Primary: true}}
 	}
@@ -81,18 +81,12 @@ func runPage(ctx context.Context, r *request) (*page, error) {
 }
 
 func (v *runView) addSteps(u *url.URL) {
-	defined, begun, output := v.Run.GetSpec().GetSteps(), 0, 0
+	defined, begun := v.Run.GetSpec().GetSteps(), 0
 	for i, step := range v.Run.GetSteps() {
 		begun = max(begun, int(step.GetStep())+1)
 		parts := filter(step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return v.Only == "" || m.GetName() == v.Only })
 		parts = firstIf(parts, func(m *provisionrv1.MachineRun) bool { return unsuccessful(m.GetState()) })
-		s := stepView{StepRun: step, Parts: paginate(u, fmt.Sprint("step", i), parts), Omitted: map[string]bool{}}
-		for _, m := range s.Parts.Rows {
-			for _, result := range m.GetResults() {
-				output += len(result.GetCommand()) + len(result.GetOutput())
-				s.Omitted[m.GetId()] = output > maxOutput && v.Only == ""
-			}
-		}
+		s := stepView{StepRun: step, Parts: paginate(u, fmt.Sprint("step", i), parts)}
 		if defined[step.GetStep()].GetWorkflow() != nil {
 			s.Child = step.GetHandle()
 		}

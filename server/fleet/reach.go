@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -97,4 +99,48 @@ func (f *Fleet) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*a
 		return nil, errs.FromRPC(err)
 	}
 	return answer, nil
+}
+
+// copyTimeout bounds a member's answer about its copy of a log.
+const copyTimeout = 3 * time.Second
+
+// ReadCopy returns a part of a command's log from the first other member that has a copy. Without one the part is absent, and an error
+// names the members that did not answer.
+func (f *Fleet) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+	type answer struct {
+		member string
+		parts  []*agentv1.OutputPart
+	}
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(f.config.Members(), func(name string) bool { return name == f.config.Self })
+	answers := make(chan answer, len(others))
+	for _, name := range others {
+		go func() {
+			var resp *memberv1.ReadOutputResponse
+			if conn, err := f.config.Conns.Conn(ctx, name); err == nil && !f.silent(name) {
+				resp, _ = memberv1.NewMemberServiceClient(conn).ReadOutput(ctx, &memberv1.ReadOutputRequest{Logs: []*agentv1.ReadOutput{req}})
+			}
+			answers <- answer{name, resp.GetParts()}
+		}()
+	}
+	var silent []string
+	for range others {
+		if a := <-answers; len(a.parts) == 0 {
+			silent = append(silent, a.member)
+		} else if !a.parts[0].GetAbsent() {
+			return a.parts[0], nil
+		}
+	}
+	if len(silent) > 0 {
+		return nil, errs.New(errs.Unavailable, "no answer from server %s", strings.Join(slices.Sorted(slices.Values(silent)), ", "))
+	}
+	return &agentv1.OutputPart{Absent: true}, nil
+}
+
+// silent reports whether a member has stopped answering polls. Waiting for it would delay each of a run's logs.
+func (f *Fleet) silent(member string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return time.Since(f.members[member].at) > 5*f.config.Interval
 }

@@ -41,6 +41,8 @@ type Service struct {
 	memberv1.UnimplementedMemberServiceServer
 	consensus Consensus
 	sessions  Sessions
+	// ReadCopy reads this member's copy of a command's log. Default: it has none.
+	ReadCopy func(*agentv1.ReadOutput) (*agentv1.OutputPart, error)
 }
 
 // NewService returns the service. Sessions may be nil: then this member has none.
@@ -176,6 +178,21 @@ func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.A
 	ctx, cancel := within(ctx, req.GetTimeout())
 	defer cancel()
 	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
+}
+
+// ReadOutput implements MemberService.
+func (s *Service) ReadOutput(_ context.Context, req *memberv1.ReadOutputRequest) (*memberv1.ReadOutputResponse, error) {
+	resp := &memberv1.ReadOutputResponse{}
+	for _, log := range req.GetLogs() {
+		part, err := &agentv1.OutputPart{Absent: true}, error(nil)
+		if s.ReadCopy != nil {
+			if part, err = s.ReadCopy(log); err != nil {
+				return nil, err
+			}
+		}
+		resp.Parts = append(resp.Parts, part)
+	}
+	return resp, nil
 }
 
 // within applies a request's optional timeout.

@@ -46,6 +46,8 @@ const (
 	LevelAgents = 6
 	// LevelPlans stores the plan of a run with each approval request, and binds the approval to it.
 	LevelPlans = 6
+	// LevelOutput keeps the output of commands out of a run's record. Agents of this level keep logs.
+	LevelOutput = 6
 	// LevelRunDetails stores the warnings of a run's steps.
 	LevelRunDetails = 6
 )

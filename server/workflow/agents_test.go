@@ -19,6 +19,9 @@ type agents struct {
 	failing []string
 	// askError replaces the answers about tasks if it is set. The requests still arrive.
 	askError error
+	// prints has the results of commands that print something else than their arguments, by program. kept has "ID OUTPUT" of each log.
+	prints map[string]*agentv1.TaskResult
+	kept   []string
 }
 
 type task struct {
@@ -108,6 +111,9 @@ func (w *world) newTask(machine string, request *agentv1.Task) *task {
 		start: time.Now(), end: time.Now().Add(takes), hadTurn: m.GetStatus().GetTurn() != nil,
 		result: &agentv1.TaskResult{State: "ended", Output: []byte(output)},
 	}
+	if result := w.prints[request.GetCommand()[0]]; result != nil {
+		t.result = result
+	}
 	if slices.Contains(w.failing, t.command) {
 		t.result.Exit = 3
 	}
@@ -130,4 +136,9 @@ func (w *world) heldBudget() {
 			w.t.Errorf("%s overlapped with %s", t.command, w.tasks[i-1].command)
 		}
 	}
+}
+
+// Keep records the output that the leader would copy.
+func (w *world) Keep(_ context.Context, _, id string, result *agentv1.TaskResult) {
+	w.locked(func() { w.kept = append(w.kept, id+" "+string(result.GetOutput())) })
 }

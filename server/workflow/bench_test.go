@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -62,4 +63,21 @@ func BenchmarkStart(b *testing.B) {
 	}
 	b.ReportMetric(median(times[1]), "ns/op")
 	fmt.Printf("RESULT workflow_start_ratio %.2f x goal %.1f %s\n", ratio, goal, verdict)
+}
+
+// TestCostOfOutput counts all that a run commits when its command prints 1 MiB.
+func TestCostOfOutput(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(w.printsOnWeb(strings.Repeat("x", 1<<20), ""))
+		w.reaches(runstate.Succeeded, "")
+		const goal = 2048
+		w.locked(func() {
+			verdict := "ok"
+			if w.committed > goal {
+				verdict = "short"
+				t.Fail()
+			}
+			fmt.Printf("RESULT workflow_raft_bytes_per_mib %d B goal %d %s\n", w.committed, goal, verdict)
+		})
+	})
 }

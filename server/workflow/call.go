@@ -63,7 +63,8 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	if err != nil {
 		return outcome{problem: clip(err.Error()), unknown: hasEffect && connected.Load()}
 	}
-	out := outcome{output: clip(used.redact(string(body)))}
+	var out outcome
+	out.output, out.outputProblem = responseOutput(used.redact(string(body)))
 	if status >= http.StatusBadRequest {
 		out.problem = joinReasons(fmt.Sprintf("%s answered %d", req.URL.Host, status), text.Clip(strings.TrimSpace(out.output), maxReason))
 	}

@@ -31,11 +31,11 @@ type command struct {
 }
 
 func (c command) execute(ctx context.Context, x *executor) outcome {
-	return c.poll(ctx, x, c.deadline, x.inherited)
+	return x.keepLog(ctx, c.machine, c.poll(ctx, x, c.deadline, x.inherited))
 }
 
 func (c command) abort(ctx context.Context, x *executor) outcome {
-	return c.poll(ctx, x, time.Now(), true)
+	return x.keepLog(ctx, c.machine, c.poll(ctx, x, time.Now(), true))
 }
 
 // poll sends the task until the agent reports its result. From the deadline on it sends a cancellation instead, which starts nothing
@@ -93,6 +93,7 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	if killed := !out.unknown && out.problem != "" && r.GetStarted() != nil; killed && !r.GetLogged() {
 		out.problem += "; this machine's old agent may leave child processes running: see `provisionr agents upgrade`"
 	}
+	out.printed = printedBy(r, used)
 	for _, f := range r.GetFiles() {
 		data := []byte(used.redact(string(f.GetData())))
 		out.files = append(out.files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Data: data, Error: f.GetError()})

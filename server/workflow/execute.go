@@ -128,7 +128,8 @@ func (c childRun) execute(ctx context.Context, x *executor) outcome {
 	if child.GetState() != runstate.Succeeded {
 		return outcome{handle: name, problem: fmt.Sprintf("run %s ended as %s: %s", name, child.GetState(), child.GetReason())}
 	}
-	return outcome{handle: name, output: state.CurrentStep(child).GetOutput()}
+	last := state.CurrentStep(child)
+	return outcome{handle: name, output: last.GetOutput(), outputProblem: last.GetOutputProblem()}
 }
 
 func (c childRun) start(ctx context.Context, x *executor, seen Versions) error {

@@ -51,6 +51,7 @@ type Config struct {
 	VerifyLeader func(ctx context.Context) error
 	Agents       Agents
 	Actor        Actor
+	Logs         Logs
 	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
 	// Notify sends a message of a run to every notification target, and records the results.

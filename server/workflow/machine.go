@@ -2,7 +2,6 @@ package workflow
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -336,9 +335,11 @@ func (p *machinePlanner) keepResult(out outcome) {
 		Command: p.commandText(), Exit: out.exit, Error: out.problem, Output: out.output, Files: out.files,
 		Started: timestamppb.New(p.attemptStart()), Ended: p.after(0),
 	}
+	p.referToLog(result, out)
 	if int(p.run.GetKept())+p.added+proto.Size(result) > maxKept {
 		dropped := fmt.Sprintf("dropped: a run keeps at most %d MiB", maxKept>>20)
 		result.Command, result.Output, result.Files = text.Clip(result.Command, maxReason), "["+dropped+"]", nil
+		result.Stdout, result.StdoutCut = nil, result.StdoutCut+uint64(len(result.Stdout))
 		for _, f := range out.files {
 			result.Files = append(result.Files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Error: dropped})
 		}
@@ -357,11 +358,7 @@ func (p *machinePlanner) command() (command, error) {
 			return command{}, fmt.Errorf("cannot run the script: %w", err)
 		}
 		task.Command = shebang.Command(script)
-		for _, earlier := range p.run.GetSteps()[:p.step.GetStep()] {
-			if name := "OUTPUT_" + strings.ReplaceAll(earlier.GetName(), "-", "_"); strings.Contains(script, name) {
-				env[name] = strings.TrimSpace(earlier.GetOutput())
-			}
-		}
+		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
 	task.Held = p.holds()
 	c := command{machine: p.m.GetId(), task: task, secrets: r.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}

@@ -156,7 +156,7 @@ func TestSecretsAreRedacted(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		w.addSecret()
 		w.launch(onWeb(`steps: [{run: [echo, $TOKEN], secrets: {TOKEN: token}}]`))
-		if record := w.reaches(runstate.Succeeded, "").String(); strings.Contains(record, "hunter2") || !strings.Contains(record, "[secret token]") {
+		if record := w.reaches(runstate.Succeeded, "").String() + w.kept[0]; strings.Contains(record, "hunter2") || !strings.Contains(record, "[secret token]") {
 			t.Errorf("the run holds %s", record)
 		}
 	})

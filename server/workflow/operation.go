@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -41,11 +42,16 @@ type outcome struct {
 	// unknown means that the operation may have taken effect despite the problem.
 	unknown bool
 	output  string
+	// outputProblem is why output is not the whole as it was printed.
+	outputProblem string
 	// handle names the child run or the Rundeck execution.
 	handle string
 	// exit and files are set by commands.
 	exit  int32
 	files []*provisionrv1.CollectedFile
+	// log is the ID of a command's log if that replaces output in the run's record, and printed is what the agent said of it.
+	log     string
+	printed *agentv1.TaskResult
 	// last is set by findLast: the ids of the machines that go last.
 	last map[string]bool
 	// review is set by watchPlan, and by a step that did nothing because it differs from what was approved.

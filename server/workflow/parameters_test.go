@@ -29,7 +29,7 @@ func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
 		w.install("flow", takesPassword+`steps: [{name: call, workflow: {name: child, parameters: {password: "{{ .Params.password }}"}}}]`)
 		name := w.startWithPassword()
 		run := w.reaches(runstate.Succeeded, "")
-		w.contains(run.GetSteps()[0].GetOutput(), "[secret "+name+"]")
+		w.contains(w.kept[0], "[secret "+name+"]")
 		if secret, _ := w.Read().RunSecret(name); secret != nil || strings.Contains(run.String(), "hunter2") {
 			t.Errorf("the value is kept: %v in %v", secret, run)
 		}

@@ -260,8 +260,8 @@ func (p *planner) advanceOperation() {
 	if out.handle != "" && out.handle != p.step.GetHandle() {
 		p.editStep().Handle = out.handle
 	}
-	if out.output != "" && out.output != p.step.GetOutput() {
-		p.editStep().Output = out.output
+	if out.output != "" || out.done && out.problem == "" {
+		p.setOutput(out.output, out.outputProblem)
 	}
 	switch {
 	case !out.done:

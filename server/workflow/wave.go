@@ -27,6 +27,8 @@ type wavePlanner struct {
 	started map[string][]string
 	// added counts the bytes of commands and results in this plan's change.
 	added int
+	// read caches outputIsRead.
+	read *bool
 }
 
 func (w *wavePlanner) inTurns() bool { return state.InTurns(w.run, w.step) }
@@ -55,7 +57,7 @@ func (p *planner) advanceMachines() {
 		if len(inState(p.step, runstate.Succeeded)) == 0 && !p.step.GetUndoes() {
 			p.warn("no machine did the work of this step")
 		}
-		p.editStep().Output = combinedOutput(inState(p.step, runstate.Succeeded))
+		p.setOutput(CombinedOutput(lastResults(inState(p.step, runstate.Succeeded))))
 		p.endStep(runstate.Succeeded, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
 	case !p.paused():
 		w.beginWave(pending)
@@ -162,18 +164,4 @@ func summarize(machines []*provisionrv1.MachineRun) string {
 		s += "; see also " + abridge(namesOf(machines[1:]))
 	}
 	return s
-}
-
-// combinedOutput joins the distinct outputs of the machines' last commands.
-func combinedOutput(machines []*provisionrv1.MachineRun) string {
-	var outputs []string
-	seen := map[string]bool{"": true}
-	for _, m := range machines {
-		if n := len(m.GetResults()); n > 0 {
-			if output := strings.TrimSpace(m.GetResults()[n-1].GetOutput()); !seen[output] {
-				seen[output], outputs = true, append(outputs, output)
-			}
-		}
-	}
-	return clip(strings.Join(outputs, "\n"))
 }

@@ -40,6 +40,8 @@ type world struct {
 	mu sync.Mutex
 	agents
 	notices []string
+	// committed counts the bytes of the commands of the loop.
+	committed int
 }
 
 func inWorld(t *testing.T, size uint32, test func(w *world)) {
@@ -81,10 +83,11 @@ func (w *world) lead() {
 	w.killLeader = kill
 	server, around := w.Start(ctx, nil), w.aroundCommit
 	loop := New(Config{
-		Store: w.Store(), Agents: w, Actor: actor{w}, Transport: w.transport, VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
+		Store: w.Store(), Agents: w, Logs: w, Actor: actor{w}, Transport: w.transport, VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
 		Secret: func(*provisionrv1.Secret) ([]byte, error) { return []byte("hunter2\n"), nil },
 		Commit: func(ctx context.Context, c *raftlogv1.Command) error {
-			if size := proto.Size(c); size > 8<<20 {
+			size := proto.Size(c)
+			if w.locked(func() { w.committed += size }); size > 8<<20 {
 				w.t.Errorf("a command of %d bytes does not fit the log", size)
 			}
 			return around(func() error {

@@ -1,5 +1,6 @@
 // Adds live updates, copy buttons and a keyboard shortcut to pages that work without them.
 import { follow } from "./live.js";
+import { followOutput } from "./output.js";
 
 document.documentElement.classList.add("scripted");
 document.querySelectorAll("nav [aria-current]").forEach((link) => {
@@ -27,3 +28,6 @@ document.addEventListener("keydown", (event) => {
 const page = document.getElementById("page");
 const offline = document.getElementById("offline");
 if (page && offline) follow(page, offline);
+
+const steps = document.querySelector("[data-output]");
+if (steps instanceof HTMLElement) followOutput(steps);

@@ -49,6 +49,6 @@ async function fetchPage() {
 }
 
 /** @param {number} milliseconds */
-function sleep(milliseconds) {
+export function sleep(milliseconds) {
   return new Promise((resolve) => setTimeout(resolve, milliseconds));
 }

@@ -1,6 +1,6 @@
 /**
  * Makes a node look like another of the same name. Nodes are kept wherever possible, and with them the reader's scroll position, focus,
- * selection, input and open sections.
+ * selection, input and open sections. The children of an element with the attribute data-keep belong to another script.
  * @param {Node} node
  * @param {Node} next
  */
@@ -8,7 +8,7 @@ export function patch(node, next) {
   if (node.isEqualNode(next)) return;
   if (node instanceof Element && next instanceof Element) {
     patchAttributes(node, next);
-    patchChildren(node, next);
+    if (!node.hasAttribute("data-keep")) patchChildren(node, next);
   } else {
     node.nodeValue = next.nodeValue;
   }

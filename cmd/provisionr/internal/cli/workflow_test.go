@@ -26,6 +26,8 @@ type runs struct {
 	revisions    []*provisionrv1.WorkflowRun
 	startRequest *provisionrv1.RunWorkflowRequest
 	steered      []string
+	// pieces are the output of patch-1.
+	pieces []*provisionrv1.WorkflowOutput
 }
 
 func (r *runs) RunWorkflow(_ context.Context, req *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {

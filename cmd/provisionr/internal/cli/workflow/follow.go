@@ -3,12 +3,9 @@ package workflow
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -26,7 +23,16 @@ const (
 )
 
 // followFlags control how a run is followed.
-type followFlags struct{ detach, lines, cancel bool }
+type followFlags struct {
+	detach, lines, cancel bool
+	// step, machine and tail select output.
+	step, machine string
+	tail          uint64
+}
+
+func (f followFlags) request(run string, follow bool) *provisionrv1.GetWorkflowOutputRequest {
+	return &provisionrv1.GetWorkflowOutputRequest{Name: run, Follow: follow, Step: f.step, Machine: f.machine, Tail: f.tail}
+}
 
 // startContext returns the context of the call that starts a run. With --cancel-on-signal it briefly outlives an interrupt, because only
 // the response names the run to cancel.
@@ -48,52 +54,17 @@ func (f followFlags) followRun(ctx context.Context, c *session.Client, s render.
 		fmt.Fprintf(s.Out, "run %s continues in the background: `provisionr workflow show %s`\n", name, name)
 		return nil
 	}
-	var show func(r *provisionrv1.WorkflowRun)
-	if width, height, ok := render.TerminalSize(s.Out); ok && !f.lines {
-		drawn := 0
-		show = func(r *provisionrv1.WorkflowRun) {
-			lines := renderRun(r, render.Colours(s.Out))
-			if r.GetEnded() == nil && len(lines) > height-1 {
-				lines = lines[len(lines)-height+1:]
-			}
-			for i := range lines {
-				if r.GetEnded() == nil {
-					lines[i] = render.Short(lines[i], width-1)
-				}
-			}
-			io.WriteString(s.Out, render.EraseLines(drawn)+strings.Join(lines, "\n")+"\n")
-			drawn = len(lines)
-		}
-	} else {
-		log := newRunLog()
-		show = func(r *provisionrv1.WorkflowRun) {
-			for _, line := range log.update(r) {
-				fmt.Fprintln(s.Out, line)
-			}
-		}
+	last, err := f.watch(ctx, c, s, f.request(name, true))
+	switch {
+	case ctx.Err() != nil:
+		return f.interrupted(c, s, name)
+	case transient(err):
+		fmt.Fprintf(s.Err, "no server could be reached for %s: run %s continues in the background\n", maxOutage, name)
+		return exitLost
+	case err != nil:
+		return err
 	}
-	revision, reached := uint64(0), time.Now()
-	for {
-		r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: name, Revision: revision, Wait: durationpb.New(20 * time.Second)})
-		switch {
-		case ctx.Err() != nil:
-			return f.interrupted(c, s, name)
-		case err == nil:
-			revision, reached = r.GetRevision(), time.Now()
-			show(r)
-			if r.GetEnded() != nil {
-				return exitCodeOf(r)
-			}
-		case errs.Is(errs.FromRPC(err), errs.Unavailable), errs.Is(errs.FromRPC(err), errs.Timeout):
-			if time.Since(reached) > maxOutage {
-				fmt.Fprintf(s.Err, "no server could be reached for %s: run %s continues in the background\n", maxOutage, name)
-				return exitLost
-			}
-			session.Pause(ctx, time.Second)
-		default:
-			return err
-		}
-	}
+	return exitCodeOf(last)
 }
 
 func (f followFlags) interrupted(c *session.Client, s render.Streams, name string) error {
@@ -190,98 +161,4 @@ func elapsed(from, to time.Time, ended bool) string {
 		to = time.Now()
 	}
 	return to.Sub(from).Round(time.Second).String()
-}
-
-// runLog turns successive revisions of a run into lines, each printed once.
-type runLog struct {
-	printed map[string]bool
-	// tails holds the output last seen of each attempt at a step. That of a Rundeck job is a moving window over its log.
-	tails map[string][]string
-	lines []string
-}
-
-func newRunLog() *runLog { return &runLog{printed: map[string]bool{}, tails: map[string][]string{}} }
-
-// update returns the lines that are new in this revision.
-func (l *runLog) update(r *provisionrv1.WorkflowRun) []string {
-	l.lines = nil
-	for i, s := range r.GetSteps() {
-		l.step(i, s)
-	}
-	l.once("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
-	l.once("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
-	return l.lines
-}
-
-func (l *runLog) once(key string, lines ...string) {
-	if !l.printed[key] {
-		l.printed[key] = true
-		l.add(lines)
-	}
-}
-
-func (l *runLog) add(lines []string) {
-	for _, line := range lines {
-		l.lines = append(l.lines, render.Clean(strings.TrimSuffix(line, ": ")))
-	}
-}
-
-func (l *runLog) step(index int, s *provisionrv1.StepRun) {
-	attempt, name := fmt.Sprint(index, s.GetAttempt()), "step "+s.GetName()
-	if s.GetUndoes() {
-		name = "undo of " + name
-	}
-	l.once(attempt, name+" begins")
-	for _, warning := range s.GetWarnings() {
-		l.once(name+warning, "warning: "+name+": "+warning)
-	}
-	for _, m := range s.GetMachines() {
-		l.machine(fmt.Sprint(index, " ", m.GetName()), m)
-	}
-	for _, a := range s.GetGate().GetAnswers() {
-		l.once(name+answerLine(a), name+" "+answerLine(a))
-	}
-	if len(s.GetMachines()) == 0 {
-		seen, tail := l.tails[attempt], labelLines(s.GetName(), s.GetOutput())
-		overlap := min(len(seen), len(tail))
-		for !slices.Equal(seen[len(seen)-overlap:], tail[:overlap]) {
-			overlap--
-		}
-		l.add(tail[overlap:])
-		l.tails[attempt] = tail
-	}
-	if s.GetEnded() != nil {
-		l.once(attempt+s.GetState(), fmt.Sprintf("%s %s: %s", name, s.GetState(), s.GetReason()))
-	}
-}
-
-func (l *runLog) machine(key string, m *provisionrv1.MachineRun) {
-	for i, c := range m.GetResults() {
-		lines := append([]string{m.GetName() + " $ " + firstLine(c.GetCommand())}, labelLines(m.GetName(), c.GetOutput())...)
-		if c.GetError() != "" {
-			lines = append(lines, m.GetName()+": "+c.GetError())
-		} else if c.GetExit() != 0 {
-			lines = append(lines, fmt.Sprintf("%s: exit %d", m.GetName(), c.GetExit()))
-		}
-		l.once(fmt.Sprint(key, " ", i), lines...)
-	}
-	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
-		l.once(key+m.GetState()+m.GetEnded().String(), fmt.Sprintf("%s %s: %s", m.GetName(), m.GetState(), m.GetReason()))
-	}
-}
-
-// labelLines splits output into lines that begin with a label.
-func labelLines(label, output string) (lines []string) {
-	for line := range strings.Lines(output) {
-		lines = append(lines, label+": "+strings.TrimRight(line, "\r\n"))
-	}
-	return lines
-}
-
-func firstLine(s string) string {
-	line, _, more := strings.Cut(strings.TrimSpace(s), "\n")
-	if more {
-		line += " ..."
-	}
-	return line
 }

@@ -20,29 +20,70 @@ import (
 )
 
 func newWorkflowLogs(o *session.Options) *cobra.Command {
-	var f followFlags
-	var follow bool
+	f := followFlags{lines: true}
+	var follow, raw bool
+	var format render.Output
 	cmd := &cobra.Command{
 		Use: "logs RUN", Short: "Print a run's commands and their output",
-		Long: "Print a run's commands and their output. With --follow, wait for the run's end and exit with its result.\n\n" + exitCodes,
+		Long: "Print a run's commands and their output. A line of standard output begins with `MACHINE:`, and one of standard error with\n" +
+			"`MACHINE!`. With --follow, print each line as it comes, wait for the run's end and exit with its result.\n\n" + exitCodes,
+		Example: `  provisionr workflow logs patch-7 --follow --tail 2000
+  provisionr workflow logs backup-3 --step list --machine db-1 --raw >files.txt`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if follow {
-				f.lines = true
+			switch req := f.request(args[0], follow); {
+			case raw && f.machine == "":
+				return errs.New(errs.Invalid, "--raw prints the output of one machine").WithHint("name it with --machine")
+			case raw || format.Format == "json":
+				return printPieces(ctx, c, o.Streams, req, raw)
+			case follow:
 				return f.followRun(ctx, c, o.Streams, args[0])
-			}
-			r, err := c.Workflows.GetWorkflowRun(ctx, &provisionrv1.GetWorkflowRunRequest{Name: args[0]})
-			if err != nil {
+			default:
+				_, err := f.watch(ctx, c, o.Streams, req)
 				return err
 			}
-			for _, line := range newRunLog().update(r) {
-				fmt.Fprintln(o.Streams.Out, line)
-			}
-			return nil
 		}),
 	}
-	cmd.Flags().BoolVar(&follow, "follow", false, "keep printing until the run ends")
+	flags := cmd.Flags()
+	flags.BoolVar(&follow, "follow", false, "keep printing until the run ends")
+	flags.StringVar(&f.step, "step", "", "only this step")
+	flags.StringVar(&f.machine, "machine", "", "only this machine")
+	flags.Uint64Var(&f.tail, "tail", 0, "only the last `BYTES` that each command has printed so far")
+	flags.BoolVar(&raw, "raw", false, "print one machine's exact bytes, on standard output and standard error as it did")
+	format.Register(cmd, "text", "json")
 	return cmd
+}
+
+// printPieces prints output as its exact bytes, of which none may be missing, or as one JSON object for each piece.
+func printPieces(ctx context.Context, c *session.Client, s render.Streams, req *provisionrv1.GetWorkflowOutputRequest, raw bool) error {
+	var failed, missing error
+	err := watchOutput(ctx, c, req, func(p *provisionrv1.WorkflowOutput) {
+		var err error
+		switch {
+		case !raw:
+			err = render.WriteJSON(s.Out, p)
+		case p.GetStderr():
+			_, err = s.Err.Write(p.GetData())
+		default:
+			_, err = s.Out.Write(p.GetData())
+		}
+		failed = cmp.Or(failed, err)
+		if raw && p.GetMissing() != "" && req.GetTail() == 0 {
+			missing = errs.New(errs.NotFound, "the output of step %s is incomplete: %s", p.GetStep(), p.GetMissing())
+		}
+	})
+	if errs.Is(errs.FromRPC(err), errs.Unsupported) {
+		return errs.New(errs.Unsupported, "this server has output only as part of the run").
+			WithHint("use `provisionr workflow show %s -o json`, or upgrade the servers", req.GetName())
+	}
+	if err = cmp.Or(err, failed, missing); err != nil || !req.GetFollow() {
+		return err
+	}
+	var last *provisionrv1.WorkflowRun
+	if err := watchRun(ctx, c, req.GetName(), true, func(r *provisionrv1.WorkflowRun) { last = r }); err != nil {
+		return err
+	}
+	return exitCodeOf(last)
 }
 
 func newWorkflowFiles(o *session.Options) *cobra.Command {

@@ -1,0 +1,118 @@
+package workflow
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// A line without its end is printed after maxPartial frames, or when it has maxLine bytes.
+const (
+	maxPartial = 10
+	maxLine    = 64 << 10
+)
+
+// partialLine is the beginning of a line on one of a command's two streams.
+type partialLine struct {
+	log, machine string
+	stderr       bool
+	data         []byte
+	frames       int
+}
+
+// expects reports whether everything that precedes a piece has been printed.
+func (l *runLog) expects(p *provisionrv1.WorkflowOutput) bool {
+	if p.GetCommand() == "" {
+		return true
+	}
+	step, machine := place{step: p.GetStep(), undoes: p.GetUndoes()}, place{p.GetStep(), p.GetUndoes(), p.GetMachine()}
+	l.catchUp()
+	return l.begun[step] && l.awaited[machine] == ""
+}
+
+// piece adds the lines of a piece of output.
+func (l *runLog) piece(p *provisionrv1.WorkflowOutput) {
+	if strings.HasPrefix(p.GetLog(), runstate.StoredLog) { // It is printed from the run, as it is from a server of 0.2.0.
+		return
+	}
+	ofLog := func(line *partialLine) bool { return line.log == p.GetLog() }
+	if p.GetCommand() != "" {
+		l.awaited[place{p.GetStep(), p.GetUndoes(), p.GetMachine()}] = p.GetLog()
+		l.add(p.GetMachine() + " $ " + firstLine(p.GetCommand()))
+	}
+	if p.GetMissing() != "" {
+		l.flush(ofLog)
+		l.add(p.GetMachine() + " [" + p.GetMissing() + "]")
+	}
+	if len(p.GetData()) > 0 {
+		l.write(p)
+	}
+	if p.GetEnded() {
+		l.flush(ofLog)
+		l.ended[p.GetLog()], l.behind = true, true
+	}
+}
+
+func (l *runLog) write(p *provisionrv1.WorkflowOutput) {
+	i := slices.IndexFunc(l.partial, func(line *partialLine) bool { return line.log == p.GetLog() && line.stderr == p.GetStderr() })
+	if i < 0 {
+		i, l.partial = len(l.partial), append(l.partial, &partialLine{log: p.GetLog(), machine: p.GetMachine(), stderr: p.GetStderr()})
+	}
+	line := l.partial[i]
+	line.data = append(line.data, p.GetData()...)
+	end := bytes.LastIndexByte(line.data, '\n') + 1
+	if len(line.data)-end >= maxLine {
+		end = len(line.data)
+	}
+	if end > 0 {
+		line.frames = 0
+	}
+	l.print(line, line.data[:end])
+	if line.data = slices.Clone(line.data[end:]); len(line.data) == 0 {
+		l.partial = slices.Delete(l.partial, i, i+1)
+	}
+}
+
+// print adds lines of output. Of a line that was redrawn, as progress bars are, it keeps the last version.
+func (l *runLog) print(of *partialLine, data []byte) {
+	label := of.machine + ":"
+	if of.stderr {
+		label = render.Yellow.Paint(of.machine+"!", l.colour)
+	}
+	for line := range strings.Lines(string(data)) {
+		line = strings.TrimRight(line, "\r\n")
+		line = text.Plain(line[strings.LastIndexByte(line, '\r')+1:])
+		l.lines = append(l.lines, strings.TrimSuffix(label+" "+line, " "))
+	}
+}
+
+func (l *runLog) flush(selected func(*partialLine) bool) {
+	l.partial = slices.DeleteFunc(l.partial, func(line *partialLine) bool {
+		if !selected(line) {
+			return false
+		}
+		l.print(line, line.data)
+		return true
+	})
+}
+
+// tick prints prompts and progress, which have no end of line. It counts frames instead of time, because the rest of a line may
+// have been waiting for a pager.
+func (l *runLog) tick() {
+	l.flush(func(line *partialLine) bool {
+		line.frames++
+		return line.frames > maxPartial
+	})
+}
+
+// endOutput says that no further piece will come.
+func (l *runLog) endOutput() {
+	l.flush(func(*partialLine) bool { return true })
+	l.outputOver, l.behind = true, true
+}

@@ -1,0 +1,80 @@
+package cli_test
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// GetWorkflowOutput fails like a dying server after standard error if it follows, and like one of 0.2.0 if there are no pieces.
+func (r *runs) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest, stream provisionrv1.WorkflowService_GetWorkflowOutputServer) error {
+	if r.pieces == nil {
+		return status.Error(codes.Unimplemented, "unknown method")
+	}
+	for _, p := range r.pieces {
+		if len(p.GetData()) > 0 && p.GetOffset() <= req.GetOffsets()[p.GetLog()] {
+			continue
+		}
+		if err := stream.Send(p); err != nil {
+			return err
+		}
+		if p.GetStderr() && req.GetFollow() {
+			return status.Error(codes.Unavailable, "the server has died")
+		}
+	}
+	return nil
+}
+
+// serveRetriedCommand serves a run in which make fails on web-1, and succeeds at the second attempt.
+func serveRetriedCommand(t *testing.T) {
+	machine := &provisionrv1.MachineRun{Name: "web-1", State: "succeeded", Ended: timestamppb.Now(), Results: []*provisionrv1.CommandResult{
+		{Command: "make", Log: "1", Exit: 2}, {Command: "make", Log: "2"},
+	}}
+	step := &provisionrv1.StepRun{Name: "build", State: "succeeded", Ended: timestamppb.Now(), Machines: []*provisionrv1.MachineRun{machine}}
+	server := serveRun(t, &provisionrv1.WorkflowRun{State: "succeeded", Ended: timestamppb.Now(), Steps: []*provisionrv1.StepRun{step}})
+	server.pieces = []*provisionrv1.WorkflowOutput{
+		{Log: "1", Command: "make"},
+		{Log: "1", Offset: 1, Data: []byte("\x1b[31mred\x1b[0m\tgr\xc3")},
+		{Log: "1", Offset: 2, Data: []byte("\xbcn\n1%\r100%\r\n")},
+		{Log: "1", Offset: 3, Data: []byte("no space\n"), Stderr: true},
+		{Log: "1", Offset: 3, Ended: true},
+		{Log: "2", Command: "make"},
+		{Log: "2", Offset: 1, Data: []byte("done")},
+		{Log: "2", Offset: 1, Ended: true},
+	}
+	for _, p := range server.pieces {
+		p.Step, p.Machine = "build", "web-1"
+	}
+}
+
+func TestOutputIsPrintedOnceAndInOrder(t *testing.T) {
+	const want = "step build begins\nweb-1 $ make\nweb-1: red\tgrün\nweb-1: 100%\nweb-1! no space\nweb-1: exit 2\n" +
+		"web-1 $ make\nweb-1: done\nweb-1 succeeded\nstep build succeeded\nrun patch-1 succeeded\n"
+	serveRetriedCommand(t)
+	for _, follow := range []string{"--follow=false", "--follow"} {
+		if out, err := runWorkflow(t.Context(), "logs", "patch-1", follow); err != nil || out != want {
+			t.Errorf("%s: %v\n%s\nwant\n%s", follow, err, out, want)
+		}
+	}
+}
+
+func TestRawOutputIsExact(t *testing.T) {
+	serveRetriedCommand(t)
+	out, err := runWorkflow(t.Context(), "logs", "patch-1", "--machine", "web-1", "--raw")
+	if want := "\x1b[31mred\x1b[0m\tgrün\n1%\r100%\r\ndone"; err != nil || out != want {
+		t.Errorf("got %q, %v; want %q", out, err, want)
+	}
+}
+
+func TestOutputOfAnOlderServer(t *testing.T) {
+	machine := &provisionrv1.MachineRun{Name: "web-1", Results: []*provisionrv1.CommandResult{{Command: "make", Output: "done\n"}}}
+	serveRun(t, &provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "a", Machines: []*provisionrv1.MachineRun{machine}}}})
+	out, err := runWorkflow(t.Context(), "logs", "patch-1")
+	if want := "step a begins\nweb-1 $ make\nweb-1: done\nrun patch-1 is running\n"; err != nil || out != want {
+		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
+	}
+}

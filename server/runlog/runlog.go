@@ -1,0 +1,55 @@
+package runlog
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/singleflight"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// State is this server's copy of the replicated state.
+type State interface {
+	Read() *state.Snapshot
+	Watch(tables ...state.Table) <-chan struct{}
+}
+
+// Fleet reaches agents and the other servers.
+type Fleet interface {
+	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+	// ReadCopy returns a part of a log from another server that has a copy. Without one the part is absent, and an error names the
+	// servers that did not answer.
+	ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error)
+}
+
+// Config of Logs. All fields are required.
+type Config struct {
+	Copies Copies
+	State  State
+	Fleet  Fleet
+	Logger *slog.Logger
+}
+
+// Logs is the output of all runs, as one server reaches it.
+type Logs struct {
+	config Config
+	queue  chan copyJob
+	// written counts the bytes of the copies that were made since the last pruning.
+	written atomic.Int64
+	pruning sync.Mutex
+
+	// polls lets followers of the same log share one request.
+	polls singleflight.Group
+	mu    sync.Mutex
+	// places has an entry for each machine that is being asked.
+	places map[string]*places
+}
+
+// New returns Logs, which make copies only during [Logs.Run].
+func New(c Config) *Logs {
+	return &Logs{config: c, queue: make(chan copyJob, maxQueued), places: map[string]*places{}}
+}

@@ -1,0 +1,151 @@
+package runlog
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// askTimeout bounds a request for a part, and longPoll is how long an agent holds back its answer while nothing is printed.
+	askTimeout = 10 * time.Second
+	longPoll   = 10 * time.Second
+	// maxPolls bounds this server's long polls of one agent. Followers of further logs ask every pollInterval instead.
+	maxPolls     = 2
+	pollInterval = 250 * time.Millisecond
+)
+
+// Reasons why an agent is not asked.
+var (
+	errGone     = errs.New(errs.NotFound, "the machine no longer exists")
+	errOldAgent = errs.New(errs.Unsupported, "the machine's agent shows output only when a command has ended, and keeps 16 KiB of it: "+
+		"`provisionr agents upgrade` mends that")
+)
+
+// places are the requests that this server's readers may have open with one agent, which accepts 16 for all purposes.
+type places struct {
+	polls, reads chan struct{}
+	users        int
+}
+
+// placesOf returns the places of a machine, which exist until every caller has called leave.
+func (l *Logs) placesOf(machine string) (p *places, leave func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p = l.places[machine]; p == nil {
+		p = &places{polls: make(chan struct{}, maxPolls), reads: make(chan struct{}, 1)}
+		l.places[machine] = p
+	}
+	p.users++
+	return p, func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if p.users--; p.users == 0 {
+			delete(l.places, machine)
+		}
+	}
+}
+
+func (l *Logs) ask(ctx context.Context, machine string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+	switch m := l.config.State.Read().Machine(machine); {
+	case m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE:
+		return nil, errGone
+	case m.GetStatus().GetAgent().GetLevel() < state.LevelOutput:
+		return nil, errOldAgent
+	}
+	answer, err := l.config.Fleet.Ask(ctx, machine, &agentv1.Ask{Kind: &agentv1.Ask_ReadOutput{ReadOutput: req}})
+	return answer.GetOutput(), err
+}
+
+// readAgent returns a part of a log from the machine, without waiting for more.
+func (l *Logs) readAgent(ctx context.Context, machine string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	p, leave := l.placesOf(machine)
+	defer leave()
+	select {
+	case p.reads <- struct{}{}:
+		defer func() { <-p.reads }()
+		return l.ask(ctx, machine, req)
+	case <-ctx.Done():
+		return nil, errs.New(errs.Timeout, "the machine's agent did not answer in time")
+	}
+}
+
+// poll returns a channel that receives when it is worth reading a log again from an offset. It asks only for the last chunk, so that
+// a thousand waiting followers hold little memory.
+func (l *Logs) poll(ctx context.Context, machine, id string, offset uint64) <-chan singleflight.Result {
+	return l.polls.DoChan(fmt.Sprint(id, " ", offset), func() (any, error) {
+		// The agent keeps the request open even if the follower leaves, so it keeps its place too.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), longPoll+askTimeout)
+		defer cancel()
+		p, leave := l.placesOf(machine)
+		defer leave()
+		select {
+		case p.polls <- struct{}{}:
+			part, _ := l.ask(ctx, machine, &agentv1.ReadOutput{Task: id, Offset: offset, Tail: 1, Wait: durationpb.New(longPoll)})
+			<-p.polls
+			if part.GetNext() > offset {
+				return nil, nil
+			}
+		default:
+		}
+		time.Sleep(pollInterval)
+		return nil, nil
+	})
+}
+
+// readCopy returns a part of a log from this server or another.
+func (l *Logs) readCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+	if part, err := l.config.Copies.Read(req); err == nil && !part.GetAbsent() {
+		return part, nil
+	}
+	return l.config.Fleet.ReadCopy(ctx, req)
+}
+
+// read returns a part of a command's log from wherever it is. If the command has ended and no part can be had, the error says why; it
+// has kind Unavailable if that may pass.
+func (l *Logs) read(ctx context.Context, c command, offset, tail uint64) (*agentv1.OutputPart, error) {
+	req := &agentv1.ReadOutput{Task: c.log, Offset: offset, Tail: tail}
+	switch {
+	case c.result == nil:
+		return l.readAgent(ctx, c.machine.GetId(), req)
+	case c.result.GetLog() == "":
+		part, stored := &agentv1.OutputPart{Offset: offset, Complete: true}, c.result.GetOutput()
+		if offset == 0 && stored != "" {
+			part.Chunks = []*agentv1.OutputChunk{{Data: []byte(stored)}}
+		}
+		return part, nil
+	case c.result.GetPrinted() == 0 && c.result.GetError() == "":
+		return &agentv1.OutputPart{Offset: offset, Complete: true}, nil
+	}
+	part, errCopy := l.readCopy(ctx, req)
+	if errCopy == nil && !part.GetAbsent() {
+		return part, nil
+	}
+	part, errAgent := l.readAgent(ctx, c.machine.GetId(), req)
+	if errAgent == nil && (!part.GetAbsent() || c.result.GetPrinted() == 0) {
+		return part, nil
+	}
+	kind, servers, machine := errs.NotFound, fmt.Sprintf("each server keeps %d days and %d GiB", maxAge/(24*time.Hour), maxBytes>>30), ""
+	if errCopy != nil {
+		kind, servers = errs.Unavailable, errCopy.Error()
+	}
+	switch {
+	case errAgent == errGone:
+		machine = errGone.Error()
+	case errAgent == nil || errAgent == errOldAgent:
+		machine = "the machine has none either"
+	default:
+		kind, machine = errs.Unavailable, "the machine's agent does not answer"
+	}
+	return nil, errs.New(kind, "no copy of the output was found (%s), and %s", servers, machine)
+}

@@ -1,0 +1,91 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// printsOnWeb makes the program make print this, as an agent that keeps logs reports it, and returns a step that runs it.
+func (w *world) printsOnWeb(stdout, stderr string) string {
+	cut := max(0, len(stdout)-maxOutput)
+	w.locked(func() {
+		w.prints = map[string]*agentv1.TaskResult{"make": {
+			State: "ended", Logged: true, Printed: uint64(len(stdout + stderr)), Output: []byte(stderr + stdout[cut:]),
+			Stdout: []byte(stdout[cut:]), StdoutCut: uint64(cut),
+		}}
+	})
+	return onWeb(`steps: [{run: [make]}]`)
+}
+
+func TestWhatAStepPassesOn(t *testing.T) {
+	const whole, keyed = `{name: use, tell: '{{ output "work" }}'}`, `{name: use, tell: '{{$v:=output "work.image"}}{{$v}}'}`
+	const script = `{name: use, machines: {pool: web, steps: [{script: "got $OUTPUT_work"}]}}`
+	noise := strings.Repeat("noise\n", 100_000)
+	for name, test := range map[string]struct{ stdout, reader, told, failure string }{
+		"no standard error":       {stdout: "/srv/backup-17\n", reader: whole, told: "/srv/backup-17"},
+		"a key after noise":       {stdout: noise + "image=v9\n", reader: keyed, told: "v9"},
+		"a key after other bytes": {stdout: "gr\xfcn\nimage=v8\n\x00\xff\nimage=v7\n", reader: keyed, told: "v7"},
+		"a key before noise":      {stdout: "image=v9\n" + noise, reader: keyed, failure: "step work is longer than 16 KiB"},
+		"half a key":              {stdout: "base_image=" + strings.Repeat("x", maxOutput-7) + "\n", reader: keyed, failure: "no line image="},
+		"a value that is no text": {stdout: "image=v1\nimage=\xfc\n", reader: keyed, failure: "of step work is cut or is not text"},
+		"too long":                {stdout: noise, reader: whole, failure: "the output of step work is longer than 16 KiB: make work print"},
+		"not UTF-8":               {stdout: "gr\xfcn", reader: whole, failure: "the output of step work is not valid UTF-8"},
+		"a NUL for a script":      {stdout: "a\x00b", reader: script, failure: "the output of step work contains a NUL byte"},
+		"another variable":        {stdout: "a\x00b", reader: strings.Replace(script, "_work", "_workers", 1)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, func(w *world) {
+				w.launch(w.printsOnWeb(test.stdout, "WARNING\n"), test.reader)
+				if test.failure != "" {
+					w.contains(w.reaches(runstate.Failed, test.failure).GetReason(), "step use failed")
+				} else if w.reaches(runstate.Succeeded, ""); w.notified() != test.told {
+					t.Errorf("told %q, want %q", w.notified(), test.told)
+				}
+			})
+		})
+	}
+}
+
+func TestOutputThatNoStepReadsStaysOutOfTheRecord(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(w.printsOnWeb("chatter", "chatter"), `{name: other, tell: x}`, `{name: use, tell: '{{ output "other" }}'}`)
+		run := w.reaches(runstate.Succeeded, "")
+		result := run.GetSteps()[0].GetMachines()[0].GetResults()[0]
+		if strings.Contains(run.String(), "chatter") || len(w.kept) != 1 || w.kept[0] != result.GetLog()+" chatterchatter" {
+			t.Errorf("the run holds %s, and the logs %q", run, w.kept)
+		}
+	})
+}
+
+func TestTheLogOfARunningCommandIsThatOfItsResult(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(onWeb(`steps: [{run: [sleep, 9s]}]`))
+		w.untilStarted("web-1 sleep 9s")
+		log, text := RunningCommand(w.Read(), w.run(), state.CurrentStep(w.run()).GetMachines()[0])
+		result := state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetMachines()[0].GetResults()[0]
+		if log == "" || log != result.GetLog() || text != result.GetCommand() {
+			t.Errorf("running: %q, %q; result: %v", log, text, result)
+		}
+	})
+}
+
+func TestAParentReadsTheOutputOfItsChild(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.install("child", "steps: ["+w.printsOnWeb("\x00\nimage=v2\n", "")+"]")
+		w.launch(`{name: build, workflow: {name: child}}`, `{name: a, tell: '{{ output "build.image" }}'}`, `{name: b, tell: '{{ output "build" }}'}`)
+		w.reaches(runstate.Failed, "the output of step build contains a NUL byte")
+		w.contains(w.notified(), "v2")
+	})
+}
+
+func TestAnOldAgentsOutputIsPassedOnWithAWarning(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(onWeb(`steps: [{run: [echo, hello]}]`), `{name: use, tell: '{{ output "work" }}'}`)
+		w.contains(strings.Join(w.reaches(runstate.Succeeded, "").GetSteps()[0].GetWarnings(), ""), "agents upgrade")
+		w.contains(w.notified(), "hello")
+	})
+}
