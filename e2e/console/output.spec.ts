@@ -5,8 +5,8 @@ test("output appears while it is printed, and the reader keeps their place", asy
   const script = `seq 200; echo "$PARAM_note" >&2; until [ -e /run/printed ]; do date +now=%s%3N; sleep 0.3; done; echo finished`;
   const steps = [{ name: "print", machines: { names: ["zk-1"], steps: [{ script }] } }];
   apply("Workflow", "printing", { parameters: [{ name: "note" }], steps });
-  cli(["workflow", "run", "printing", "--detach", "-p", `note=${markup}`]);
-  await page.goto("/runs/printing-1");
+  const run = cli(["workflow", "run", "printing", "--detach", "-p", `note=${markup}`]).match(/printing-\d+/)![0];
+  await page.goto(`/runs/${run}`);
   const output = page.locator("pre[data-keep]");
   await expect(output.locator("span > .stderr")).toHaveText(markup);
 
