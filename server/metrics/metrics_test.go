@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/dnsserver"
@@ -63,6 +64,9 @@ func newRig(t *testing.T) *rig {
 	tx := store.Begin()
 	putPool(tx, "web", 1)
 	putPool(tx, "payroll", 2*maxFailing)
+	held := proto.CloneOf(tx.Machine("m-payroll-2"))
+	held.Status.Hold = &provisionrv1.Hold{By: "ann", Until: timestamppb.Now()}
+	tx.Put(held)
 	tx.Put(&provisionrv1.Workflow{Metadata: named("backup"), Status: &provisionrv1.WorkflowStatus{Failure: &provisionrv1.TriggerFailure{Count: 12}}})
 	tx.AddEvent(&provisionrv1.Event{Reason: "NoticeFailed", Message: "https://chat: hello", Time: timestamppb.Now()}, &provisionrv1.Version{Index: 1})
 	tx.Put(&provisionrv1.Member{Metadata: named("s1"), ApiAddress: "s1.example:7443"})
