@@ -136,7 +136,7 @@ func TestServerMetrics(t *testing.T) {
 		`proof_failed{assumption="clock",machine="web-1",pool="web"} 1`, `server_write_failing{part="audit"} 1`,
 		`workflow_failures{workflow="backup"} 12`, `notification_target_failing{target="https://chat"} 1`,
 		`api_calls_total{method="GetPool",outcome="denied"} 1`, `api_rejected_total{outcome="unauthenticated"} 1`)
-	if n := strings.Count(body, `machine="payroll-`); n != maxFailing {
+	if n := strings.Count(body, `proof_failed{assumption="clock",machine="payroll-`); n != maxFailing {
 		t.Errorf("%d failing machines are named", n)
 	}
 	r.config.Leader = func() string { return "" }
