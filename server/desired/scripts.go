@@ -46,7 +46,7 @@ func addTimers(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec) error {
 			return err
 		}
 		c.Timers = append(c.Timers, &agentv1.Timer{
-			Name: t.Name, OnCalendar: events, Run: t.Run, User: t.User, Environment: t.Environment, Render: t.Render,
+			Name: t.Name, Schedule: t.Schedule, Run: t.Run, User: t.User, Environment: t.Environment, Render: t.Render,
 		})
 		c.Services = append(c.Services,
 			&agentv1.Service{Name: job.Name(t.Name).Service(), Content: new(jobUnit(t))},

@@ -9950,7 +9950,7 @@ components:
       description: OidcMatch selects people by the claims of the OpenID Connect issuer. One matching entry is enough.
       properties:
         emails:
-          description: Email addresses, which the issuer must mark as verified.
+          description: Email addresses, which the issuer must mark as verified, with the claim email_verified or, in Entra ID, xms_edov.
           items:
             type: string
           type: array
@@ -9974,7 +9974,7 @@ components:
       description: OidcMatch selects people by the claims of the OpenID Connect issuer. One matching entry is enough.
       properties:
         emails:
-          description: Email addresses, which the issuer must mark as verified.
+          description: Email addresses, which the issuer must mark as verified, with the claim email_verified or, in Entra ID, xms_edov.
           items:
             maxLength: 255
             minLength: 1
@@ -10534,7 +10534,7 @@ components:
             type: string
           type: array
         kind:
-          description: One of run, script, action, wait, last, call, tell, apply and rundeck.
+          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
           type: string
         machines:
           description: The machines that this text is for. Empty if it is the same for all.
@@ -10566,7 +10566,7 @@ components:
             - array
             - "null"
         kind:
-          description: One of run, script, action, wait, last, call, tell, apply and rundeck.
+          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
           type:
             - string
             - "null"
@@ -14641,7 +14641,7 @@ components:
             $ref: '#/components/schemas/Change'
           type: array
         fingerprint:
-          description: A hash of what is compared when the step begins. If it differs then, the run asks again.
+          description: A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
           type: string
         name:
           type: string
@@ -14709,7 +14709,7 @@ components:
             - array
             - "null"
         fingerprint:
-          description: A hash of what is compared when the step begins. If it differs then, the run asks again.
+          description: A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
           type:
             - string
             - "null"
@@ -16471,7 +16471,7 @@ components:
       description: WorkflowRun is one run of a workflow. It keeps the definition, parameters and machines that it started with.
       properties:
         cause:
-          description: The trigger or run that started this one, if any.
+          description: The trigger, webhook or run that started this one, if any.
           type: string
         ended:
           format: date-time
@@ -16549,7 +16549,7 @@ components:
       description: WorkflowRun is one run of a workflow. It keeps the definition, parameters and machines that it started with.
       properties:
         cause:
-          description: The trigger or run that started this one, if any.
+          description: The trigger, webhook or run that started this one, if any.
           type:
             - string
             - "null"
@@ -16725,7 +16725,7 @@ components:
       properties:
         failure:
           $ref: '#/components/schemas/TriggerFailure'
-          description: Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
+          description: Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
         firings:
           description: The latest firing of each trigger that has fired.
           items:
@@ -16759,7 +16759,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/TriggerFailureInput'
             - type: "null"
-          description: Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
+          description: Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
         firings:
           description: The latest firing of each trigger that has fired.
           items:

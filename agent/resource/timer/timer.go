@@ -58,7 +58,7 @@ type timer struct {
 func (t *timer) Name() string { return "timer/" + t.want.Name }
 
 // After implements converge.Ordered: packages and users create the account.
-func (t *timer) After() []string { return []string{"package", "user"} }
+func (t *timer) After() []string { return []string{"package", "user", "timezone"} }
 
 // Triggers implements converge.Triggered.
 func (t *timer) Triggers() []converge.Trigger {
@@ -68,7 +68,7 @@ func (t *timer) Triggers() []converge.Trigger {
 
 // schedule notes the schedule to which the stamp of the last run belongs.
 func (t *timer) schedule() conffile.File {
-	return conffile.File{Path: job.Dir + "/" + t.want.Name + ".schedule", Content: []byte(strings.Join(t.want.OnCalendar, "\n") + "\n")}
+	return conffile.File{Path: job.Dir + "/" + t.want.Name + ".schedule", Content: []byte(t.want.Schedule + "\n")}
 }
 
 // files returns the timer's files. The schedule is first, so that their directory does not come to belong to the script's owner.
@@ -106,6 +106,11 @@ func (t *timer) Check(ctx context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
+	clock, err := t.clockChanges()
+	if err != nil {
+		return converge.Diff{}, err
+	}
+	files = append(files, clock)
 	diffs := make([]string, len(files))
 	for i := range files {
 		if diffs[i], err = conffile.Check(t.host, &files[i]); err != nil {
@@ -129,7 +134,11 @@ func (t *timer) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	clock, err := t.clockChanges()
+	if err != nil {
+		return err
+	}
+	return applyAndReload(ctx, t.host, &clock)
 }
 
 // forgetLastRun keeps systemd from catching up on the runs that a new schedule would have had since the last one. The timer's
@@ -182,7 +191,8 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 func (l *unlisted) Apply(context.Context) error {
 	names, err := l.find()
 	for _, name := range names {
-		err = errors.Join(err, conffile.Remove(l.host, job.Dir+"/"+name))
+		dropIn := clockFile(strings.TrimSuffix(name, path.Ext(name)))
+		err = errors.Join(err, conffile.Remove(l.host, dropIn), conffile.Remove(l.host, job.Dir+"/"+name))
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired"
@@ -30,11 +31,11 @@ func converge(t *testing.T, h host.Host, timers ...*agentv1.Timer) {
 func TestOnlyANewScheduleForgetsTheLastRun(t *testing.T) {
 	const stamp = "/var/lib/systemd/timers/stamp-timer-dump.timer"
 	h, _, units := hosttest.New(t)
-	converge(t, h, &agentv1.Timer{Name: "dump", OnCalendar: []string{"daily"}, Run: "a"})
+	converge(t, h, &agentv1.Timer{Name: "dump", Schedule: "daily", Run: "a"})
 	hosttest.Write(t, h, stamp, "old")
 	units.Set("timer-dump.timer", host.Unit{Load: "loaded", Active: "active"})
 	for _, schedule := range []string{"daily", "hourly"} {
-		converge(t, h, &agentv1.Timer{Name: "dump", OnCalendar: []string{schedule}, Run: "b"})
+		converge(t, h, &agentv1.Timer{Name: "dump", Schedule: schedule, Run: "b"})
 		content, err := h.ReadFile(stamp)
 		stopped := slices.Contains(units.Log(), "stop timer-dump.timer")
 		if want := schedule != "daily"; err != nil || (len(content) == 0) != want || stopped != want {
@@ -49,5 +50,23 @@ func TestFilesLeaveWithTheirTimer(t *testing.T) {
 	converge(t, h, &agentv1.Timer{Name: "b"})
 	if left, err := os.ReadDir(h.Root + job.Dir); err != nil || len(left) != 3 || left[0].Name() != "b.env" {
 		t.Errorf("left %v, %v, want the three files of b", left, err)
+	}
+}
+
+func TestAJobInTheGapRunsAfterIt(t *testing.T) {
+	const dropIn = "/etc/systemd/system/timer-dump.timer.d/clock-changes.conf"
+	berlin, err := os.ReadFile("/usr/share/zoneinfo/Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/etc/localtime", string(berlin))
+	converge(t, h, &agentv1.Timer{Name: "dump", Schedule: "30 2 * * *"})
+	if content, err := h.ReadFile(dropIn); strings.Count(string(content), " 01:00:00 UTC\n") != 12 {
+		t.Errorf("got %q, %v, want a run in each of twelve springs", content, err)
+	}
+	converge(t, h)
+	if _, err := h.ReadFile(dropIn); !os.IsNotExist(err) {
+		t.Errorf("the drop-in outlives its timer: %v", err)
 	}
 }

@@ -2747,7 +2747,7 @@ func (x *Task) GetHeld() bool {
 
 type TaskResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of running, ended or unknown (the agent stopped while the command was running).
+	// One of running, ended or unknown (the machine restarted, or the command's supervisor was killed).
 	State string `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	Exit  int32  `protobuf:"varint,2,opt,name=exit,proto3" json:"exit,omitempty"`
 	// The tail of the combined standard output and standard error.
@@ -4964,8 +4964,8 @@ func (x *Command) GetRender() bool {
 type Timer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Calendar events of systemd.time(7).
-	OnCalendar    []string          `protobuf:"bytes,2,rep,name=on_calendar,json=onCalendar,proto3" json:"on_calendar,omitempty"`
+	// As in crontab(5).
+	Schedule      string            `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	Run           string            `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
 	User          string            `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	Environment   map[string]string `protobuf:"bytes,5,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -5011,11 +5011,11 @@ func (x *Timer) GetName() string {
 	return ""
 }
 
-func (x *Timer) GetOnCalendar() []string {
+func (x *Timer) GetSchedule() string {
 	if x != nil {
-		return x.OnCalendar
+		return x.Schedule
 	}
-	return nil
+	return ""
 }
 
 func (x *Timer) GetRun() string {
@@ -8422,11 +8422,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06render\x18\r \x01(\bR\x06render\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x01\n" +
 	"\x05Timer\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
-	"\von_calendar\x18\x02 \x03(\tR\n" +
-	"onCalendar\x12\x10\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\tR\x03run\x12\x12\n" +
 	"\x04user\x18\x04 \x01(\tR\x04user\x12B\n" +
 	"\venvironment\x18\x05 \x03(\v2 .agent.v1.Timer.EnvironmentEntryR\venvironment\x12\x16\n" +

@@ -360,7 +360,7 @@ type OidcMatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Values of the sub claim.
 	Subjects []string `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
-	// Email addresses, which the issuer must mark as verified.
+	// Email addresses, which the issuer must mark as verified, with the claim email_verified or, in Entra ID, xms_edov.
 	Emails []string `protobuf:"bytes,2,rep,name=emails,proto3" json:"emails,omitempty"`
 	// Groups whose members all act as this user. The audit trail still names each person.
 	Groups        []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`

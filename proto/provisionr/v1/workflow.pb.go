@@ -1202,7 +1202,7 @@ type WorkflowStatus struct {
 	Firings []*TriggerFiring `protobuf:"bytes,4,rep,name=firings,proto3" json:"firings,omitempty"`
 	// Set while the workflow's schedules start no runs.
 	Suspension *Suspension `protobuf:"bytes,5,opt,name=suspension,proto3" json:"suspension,omitempty"`
-	// Set from when a trigger's run fails or cannot start until a run succeeds or a person acknowledges it.
+	// Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
 	Failure       *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1511,7 +1511,7 @@ type WorkflowRun struct {
 	// A secret parameter has the name of the secret that holds its value.
 	Parameters map[string]string `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Starter    *Caller           `protobuf:"bytes,5,opt,name=starter,proto3" json:"starter,omitempty"`
-	// The trigger or run that started this one, if any.
+	// The trigger, webhook or run that started this one, if any.
 	Cause string `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The idempotency key. Starting the workflow with the same key returns this run.
 	Key string `protobuf:"bytes,7,opt,name=key,proto3" json:"key,omitempty"`
@@ -2360,7 +2360,7 @@ type StepPlan struct {
 	Steps []*StepPlan `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
 	// What cannot be known before the step begins, such as the output of an earlier step, and what else approvers should know.
 	Notes []string `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
-	// A hash of what is compared when the step begins. If it differs then, the run asks again.
+	// A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
 	Fingerprint   string `protobuf:"bytes,11,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2521,7 +2521,7 @@ func (x *PlannedWave) GetMachines() []string {
 // PlannedAction is one command, script, request, manifest, action or wait.
 type PlannedAction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of run, script, action, wait, last, call, tell, apply and rundeck.
+	// One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The whole text.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`

@@ -1,0 +1,52 @@
+package timer
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/schedule/job"
+)
+
+// clockFile is a drop-in for a timer's unit. It exists only if a change of the clocks touches the schedule.
+func clockFile(name string) string {
+	return "/etc/systemd/system/" + job.Name(name).Timer() + ".d/clock-changes.conf"
+}
+
+// clockChanges returns the drop-in with the runs that systemd would leave out when the clocks change. They are computed here because only
+// the machine knows its time zone. They cover the present decade and two more years, so that the file seldom changes.
+func (t *timer) clockChanges() (conffile.File, error) {
+	file := conffile.File{Path: clockFile(t.want.Name), Absent: true}
+	data, err := os.ReadFile(filepath.Join(t.host.Root, "/etc/localtime")) // A link, which the host's methods do not follow.
+	if errors.Is(err, fs.ErrNotExist) {
+		return file, nil
+	} else if err != nil {
+		return file, err
+	}
+	zone, err := time.LoadLocationFromTZData("", data)
+	if err != nil {
+		return file, nil // The machine runs on UTC then.
+	}
+	decade := time.Date(time.Now().Year()/10*10, time.January, 1, 0, 0, 0, 0, zone)
+	events, err := schedule.ClockChanges(t.want.Schedule, decade, decade.AddDate(12, 0, 0))
+	file.Content, file.Absent = []byte("[Timer]\nOnCalendar="+strings.Join(events, "\nOnCalendar=")+"\n"), len(events) == 0
+	return file, err
+}
+
+// applyAndReload writes a drop-in, and makes systemd read it.
+func applyAndReload(ctx context.Context, h *host.Host, file *conffile.File) error {
+	if diff, err := conffile.Check(h, file); err != nil || diff == "" {
+		return err
+	}
+	if err := conffile.Apply(h, file); err != nil {
+		return err
+	}
+	return h.Units.DaemonReload(ctx)
+}
