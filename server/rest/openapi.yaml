@@ -2964,7 +2964,7 @@ paths:
             anyOf:
               - $ref: '#/components/schemas/Consistency'
               - type: integer
-        - description: Leaves out the output of commands, which makes the call cheaper.
+        - description: Leaves out the output that is stored outside the run, which makes the call cheaper.
           in: query
           name: omitOutput
           schema:
@@ -4205,7 +4205,7 @@ components:
           description: 'The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.'
           type: string
         person:
-          description: The email address or subject of the person, if the caller signed in through OpenID Connect.
+          description: The verified address, or else the name and subject, of the person, if the caller signed in through OpenID Connect.
           type: string
         previous:
           description: The hex SHA-256 of the preceding line of this server's trail, without its newline.
@@ -8565,7 +8565,7 @@ components:
           description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
         hold:
           $ref: '#/components/schemas/Hold'
-          description: Set while a person holds the machine for maintenance.
+          description: Set while a person holds the machine for maintenance. The API also shows the hold of a workflow run here.
         job:
           $ref: '#/components/schemas/JobStatus'
           description: Whether the machine is running a job. Set only in pools with spec.jobs.
@@ -8732,7 +8732,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/HoldInput'
             - type: "null"
-          description: Set while a person holds the machine for maintenance.
+          description: Set while a person holds the machine for maintenance. The API also shows the hold of a workflow run here.
         job:
           anyOf:
             - $ref: '#/components/schemas/JobStatusInput'
@@ -14066,7 +14066,7 @@ components:
           description: 'The entry of the user''s spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.'
           type: string
         person:
-          description: The email address or subject of the person who signed in through OpenID Connect.
+          description: The verified address, or else the name and subject, of the person who signed in through OpenID Connect.
           type: string
         token:
           description: The name of the token that was used to sign in, if any.
@@ -14086,7 +14086,7 @@ components:
             - string
             - "null"
         person:
-          description: The email address or subject of the person who signed in through OpenID Connect.
+          description: The verified address, or else the name and subject, of the person who signed in through OpenID Connect.
           type:
             - string
             - "null"
@@ -16354,7 +16354,7 @@ components:
         - spec
       type: object
     WorkflowOutput:
-      description: WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set and the last has ended.
+      description: WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set, and ended marks the last of a command that is over.
       properties:
         command:
           type: string

@@ -521,7 +521,7 @@ type SessionOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the token that was used to sign in, if any.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The email address or subject of the person who signed in through OpenID Connect.
+	// The verified address, or else the name and subject, of the person who signed in through OpenID Connect.
 	Person string `protobuf:"bytes,2,opt,name=person,proto3" json:"person,omitempty"`
 	// The entry of the user's spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.
 	Claim         string `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
@@ -671,7 +671,7 @@ type AuditRecord struct {
 	Target string `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
 	// The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.
 	Outcome string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// The email address or subject of the person, if the caller signed in through OpenID Connect.
+	// The verified address, or else the name and subject, of the person, if the caller signed in through OpenID Connect.
 	Person string `protobuf:"bytes,9,opt,name=person,proto3" json:"person,omitempty"`
 	// The hex SHA-256 of the preceding line of this server's trail, without its newline.
 	Previous      string `protobuf:"bytes,10,opt,name=previous,proto3" json:"previous,omitempty"`

@@ -445,7 +445,7 @@ type MachineStatus struct {
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
-	// Set while a person holds the machine for maintenance.
+	// Set while a person holds the machine for maintenance. The API also shows the hold of a workflow run here.
 	Hold          *Hold `protobuf:"bytes,46,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -7284,7 +7284,7 @@ type GetWorkflowRunRequest struct {
 	// How long to wait. Default and maximum: 60s.
 	Wait        *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
 	Consistency Consistency          `protobuf:"varint,4,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
-	// Leaves out the output of commands, which makes the call cheaper.
+	// Leaves out the output that is stored outside the run, which makes the call cheaper.
 	OmitOutput    bool `protobuf:"varint,5,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7445,7 +7445,8 @@ func (x *GetWorkflowOutputRequest) GetOffsets() map[string]uint64 {
 	return nil
 }
 
-// WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set and the last has ended.
+// WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set, and ended marks the
+// last of a command that is over.
 type WorkflowOutput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`

@@ -29,7 +29,7 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 		Long: "Start a workflow, and follow it to its end. Ctrl-C only stops following, unless --cancel-on-signal is given.\n\n" + exitCodes,
 		Example: `  provisionr workflow run rolling-restart -p pool=web -p service=nginx --dry-run
   provisionr workflow run security-updates -p pool=web --detach
-  provisionr workflow run patch --key "rundeck-$RD_JOB_EXECID" --follow --cancel-on-signal`,
+  provisionr workflow run patch --key ticket-4711 --follow --cancel-on-signal`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if output.Format != "text" && !dry {
