@@ -27,8 +27,8 @@ import (
 
 const upgradeSize = 3
 
-// TestUpgrade takes three servers and their machines from the previous release to this one. No step may disturb a machine, and
-// changes must roll out after each.
+// TestUpgrade takes three servers and their machines from the previous release to this one. No step may disturb a machine,
+// a run must outlast each, and changes must roll out after each.
 func TestUpgrade(t *testing.T) {
 	u := startPrevious(t)
 	u.install(binary(""))
@@ -43,7 +43,7 @@ func TestUpgrade(t *testing.T) {
 	} {
 		t.Log(step.name)
 		u.agentsAre(u.previous)
-		u.undisturbed(step.do)
+		u.aroundRun(func() { u.undisturbed(step.do) })
 		u.rollOut(step.name)
 	}
 }

@@ -30,7 +30,7 @@ var (
 		"`provisionr agents upgrade` mends that")
 )
 
-// places are the requests that this server's readers may have open with one agent, which accepts 16 for all purposes.
+// places are the requests that this server's readers may have open with one agent.
 type places struct {
 	polls, reads chan struct{}
 	users        int
