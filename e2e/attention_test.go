@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // nightly calls a URL each night, and whenever kick has run.
@@ -61,7 +63,7 @@ func TestFailingWorkflowIsNoticed(t *testing.T) {
 	}
 
 	broken.Store(true)
-	out, err := d.try("cluster", "test-notice")
+	out, err := d.try(doctest.Args(t, "troubleshooting.md: cluster test-notice")...)
 	if err == nil {
 		t.Error("test-notice succeeded although a target refuses")
 	}

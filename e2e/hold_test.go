@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // coldCopy fails if the agent undoes the first command before the last one has looked.
@@ -32,7 +34,7 @@ func (d *dev) holds(t *testing.T) {
 	d.pv("workflow", "run", "cold-copy")
 	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
 
-	d.pv("machine", "hold", "app-1", "--reason", "a new disk")
+	d.runLine(t, t.TempDir(), doctest.Line(t, "changes.md: machine hold", "db-1", "app-1"))
 	d.pv("exec", "app-1", "--", "rm", "/opt/use")
 	d.eventually("app-1 is degraded and held", time.Minute, func() error {
 		if out := d.pv("get", "machines"); !strings.Contains(out, "degraded") || !strings.Contains(out, "held by admin") {
@@ -41,7 +43,11 @@ func (d *dev) holds(t *testing.T) {
 		return nil
 	})
 	d.pv("exec", "app-1", "--", "test", "!", "-e", "/opt/use")
-	d.pv("machine", "release", "app-1")
+	d.pv(doctest.Args(t, "changes.md: machine release", "db-1", "app-1")...)
+	d.pv(doctest.Args(t, "troubleshooting.md: machine release", "web-2", "app-2")...) // Nobody holds it.
+	d.pv(doctest.Args(t, "troubleshooting.md: workflow logs", "RUN", "cold-copy-1")...)
+	d.pv(doctest.Args(t, "troubleshooting.md: workflow triggers")...)
+	d.pv(doctest.Args(t, "troubleshooting.md: audit trail --method")...)
 	d.pv("rollout", "status", "app", "--wait")
 	d.pv("exec", "app-1", "--", "test", "-e", "/opt/use")
 	if events := d.pv("events"); !strings.Contains(events, "DownForMaintenance") {

@@ -5,6 +5,8 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
 // processes has a bash script that restarts the agent and leaves a daemon, and one that times out with children that have left its
@@ -40,6 +42,8 @@ func (d *dev) commandProcesses(t *testing.T) {
 	if out := d.pv("workflow", "show", "processes-1"); !strings.Contains(out, "killed") {
 		t.Errorf("want a command to be killed:\n%s", out)
 	}
+	survivors := doctest.Line(t, "troubleshooting.md: exec MACHINE -- systemctl status 'provisionr-task-*'", "MACHINE", "app-1")
+	d.runLine(t, t.TempDir(), survivors+` # prints "provisionr-task-"`)
 	const left = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
 	d.appsPrint(left, "/run/trapped daemon", "/run/trapped daemon")
 }
