@@ -71,6 +71,15 @@ func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	}
 }
 
+func TestSecretsAreMaskedInCollectedFiles(t *testing.T) {
+	x := tasks(t, t.TempDir())
+	task := shell("a", "echo $PW >"+x.host.Root+"/conf")
+	task.Environment, task.Secrets, task.Collect = map[string]string{"PW": "hunter2"}, map[string]string{"PW": "pw"}, []string{"/conf"}
+	if got := string(do(t, x, task).GetFiles()[0].GetData()); got != "[secret pw]\n" {
+		t.Errorf("got %q, want it masked", got)
+	}
+}
+
 func TestALongLogKeepsItsBeginningAndEnd(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	result := do(t, x, shell("a", "echo first; head -c 20000000 /dev/zero; echo last"))

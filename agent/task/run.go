@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,10 +13,12 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/secrets"
+	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -30,10 +33,11 @@ const (
 func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agentv1.TaskResult {
 	result := &agentv1.TaskResult{State: Ended, Started: timestamppb.Now(), Logged: true}
 	// A script may print a file that has one of the pool's secrets.
-	masks := secrets.Masks(s.host)
+	masks, own := secrets.Masks(s.host), mask.Set{}
 	for variable, name := range task.GetSecrets() {
-		masks.Add(name, task.GetEnvironment()[variable])
+		own.Add(name, task.GetEnvironment()[variable])
 	}
+	maps.Copy(masks, own)
 	log := &log{file: s.createLog(task.GetId())}
 	var both, alone tail
 	stdout := masks.Writer(io.MultiWriter(log.stream(false), &both, &alone))
@@ -52,6 +56,9 @@ func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agen
 		result.Error = err.Error()
 	}
 	result.Files = s.collect(task.GetCollect())
+	for _, f := range result.Files { // The result stays on this disk long after the run has deleted its secrets.
+		f.Data = []byte(own.Replace(string(f.Data)))
+	}
 	return result
 }
 

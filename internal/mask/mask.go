@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// minLength is that of the shortest text that is masked. Shorter ones, like "}", match everywhere.
-	minLength = 4
+	// MinLength is that of the shortest text that is masked. Shorter ones, like "}", match everywhere.
+	MinLength   = 4
+	labelPrefix = "[secret "
 	// minEncoded and maxEncoded bound the secrets whose encodings are masked too, in bytes.
 	minEncoded = 6
 	maxEncoded = 4096
@@ -27,14 +28,14 @@ type Set map[string]string
 
 // Add masks each line of a secret, and the whole of it in base64 and as URLs, JSON and shells escape it.
 func (s Set) Add(name, value string) {
-	label := "[secret " + name + "]"
+	label := labelPrefix + name + "]"
 	texts := strings.Split(value, "\n")
 	if whole := strings.TrimSpace(value); len(whole) >= minEncoded && len(whole) <= maxEncoded {
 		texts = append(texts, encodings(whole)...)
 	}
 	// With its label in the set, masking twice does no harm even if a secret occurs in its own name.
 	for _, text := range append(texts, label) {
-		if text = strings.TrimSpace(text); len(text) >= minLength {
+		if text = strings.TrimSpace(text); len(text) >= MinLength {
 			s[text] = label
 		}
 	}
@@ -47,6 +48,7 @@ func encodings(value string) []string {
 	_ = encoder.Encode(value) // Any string can be encoded.
 	all := []string{
 		strings.TrimSuffix(quoted.String()[1:], "\"\n"), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
+		strings.ReplaceAll(value, "'", `'"'"'`), backslashed(value, "\"$`\\"), backslashed(value, " !\"$&'()*,;<>?[\\]^`{|}"),
 		base64.StdEncoding.EncodeToString([]byte(value)), base64.StdEncoding.EncodeToString([]byte(value + "\n")),
 	}
 	// Within a longer text, such as USER:PASSWORD, it has one of three alignments, and shares its outer digits with its neighbours.
@@ -55,6 +57,24 @@ func encodings(value string) []string {
 		all = append(all, digits[(8*shift+5)/6:8*(shift+len(value))/6])
 	}
 	return all
+}
+
+// backslashed escapes characters as bash does between double quotes, or in printf %q.
+func backslashed(value, characters string) string {
+	var pairs []string
+	for _, c := range characters {
+		pairs = append(pairs, string(c), `\`+string(c))
+	}
+	return strings.NewReplacer(pairs...).Replace(value)
+}
+
+// Label returns the first mask in a text, or "".
+func Label(text string) string {
+	_, rest, _ := strings.Cut(text, labelPrefix)
+	if name, _, ok := strings.Cut(rest, "]"); ok && !strings.ContainsAny(name, " \n") {
+		return labelPrefix + name + "]"
+	}
+	return ""
 }
 
 // Replace masks a whole text.

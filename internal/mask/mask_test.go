@@ -22,6 +22,8 @@ func TestReplace(t *testing.T) {
 		`hunter2 & it's "more"`:         "[secret long]",
 		`hunter2 & it'\''s "more"`:      "[secret long]",
 		`hunter2 & it's \"more\"`:       "[secret long]",
+		`hunter2\ \&\ it\'s\ \"more\"`:  "[secret long]",
+		`hunter2 & it'"'"'s "more"`:     "[secret long]",
 		"hunter2+%26+it%27s+%22more%22": "[secret long]",
 		"{\nline one\nline two}":        "{\n[secret key]\n[secret key]}",
 		"aHVudGVyMgo=":                  "[secret short]",

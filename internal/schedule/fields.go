@@ -48,13 +48,13 @@ func parseFields(text string) (fields, error) {
 	}
 	s, err := sets(strings.Join(words[:4], " ") + " *")
 	if err != nil {
-		return fields{}, invalid(text, err.Error())
+		return fields{}, invalid(text, strings.Split(err.Error(), ": strconv.")[0])
 	}
 	star := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
 	f := fields{s.Minute, s.Hour, s.Dom, s.Month, weekdaysOf(words[4]), !star(2) && !star(4), !star(0) && !star(1)}
 	switch {
 	case f.weekdays == 0:
-		return fields{}, invalid(text, "the days of the week are 0 to 7, or sun to sat")
+		return fields{}, invalid(text, "the days of the week are 0 to 7, or sun to sat, and a range cannot pass Sunday")
 	case f.minutes == 0 || f.hours == 0 || f.dates == 0 || f.months == 0:
 		return fields{}, invalid(text, "a field is empty")
 	case !f.either && !f.hasDate():

@@ -39,6 +39,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		if hold := m.GetStatus().GetHold(); hold != nil {
 			message += "; first, " + findings.HoldLine(slot, hold)
 		}
+		if run := s.State.Read().RunOutsideTurns(m); run != "" {
+			message += "; that does not wait for run " + run + ", which is working on it without waves"
+		}
 	}
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil
 }

@@ -137,6 +137,18 @@ func (s *Snapshot) Works() map[string]Work {
 	return works
 }
 
+// RunOutsideTurns returns a run that is executing a step without waves on a machine, or "".
+func (s *Snapshot) RunOutsideTurns(m *provisionrv1.Machine) string {
+	for r := range s.ActiveRuns() {
+		for _, part := range CurrentStep(r).GetMachines() {
+			if part.GetId() == m.GetMetadata().GetName() && part.GetState() == runstate.Running && !InTurns(r, CurrentStep(r)) {
+				return r.GetMetadata().GetName()
+			}
+		}
+	}
+	return ""
+}
+
 // disruption returns the Action of w.
 func (s *Snapshot) disruption(w Work) string {
 	switch steps, i := MachineSteps(w.Run, w.Step), int(w.Machine.GetStep()); {

@@ -88,7 +88,7 @@ func (p *planner) refuse(final, reason string) {
 // question returns the request that approvers should see now, or nil until the run's plan has been drafted for its present revision.
 func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error) {
 	r := p.renderer(nil)
-	if r.text(a.GetMessage()); r.err != nil && approvalOf(p.spec()) != nil {
+	if r.message(a.GetMessage()); r.err != nil && approvalOf(p.spec()) != nil {
 		return nil, r.err
 	}
 	gate := p.step.GetGate()
@@ -122,7 +122,7 @@ func (p *planner) gateFor(a *provisionrv1.Approval, plan []*provisionrv1.StepPla
 // message renders the question of an approval.
 func (p *planner) message(a *provisionrv1.Approval) string {
 	r := p.renderer(nil)
-	message := r.text(a.GetMessage())
+	message := r.message(a.GetMessage())
 	if r.err != nil || p.computesUnknown(a.GetMessage()) {
 		message = a.GetMessage()
 	}

@@ -119,13 +119,22 @@ func (x *executor) writeAsApproved(ctx context.Context, write func(requestID str
 
 // departs reports whether the step that d has drafted would now do something that was not approved.
 func (d *drafter) departs(run *provisionrv1.WorkflowRun, gate *provisionrv1.Gate, approved, now *provisionrv1.StepPlan) bool {
-	meddled := func(pool string) bool { return changedByOthers(d.snapshot, run, pool, gate.GetAsked().AsTime()) }
+	changed := func(pool string) (byRun, byOthers bool) {
+		return changedSince(d.snapshot, run, pool, gate.GetAsked().AsTime())
+	}
 	switch step := run.GetSpec().GetSteps()[now.GetStep()]; {
 	case step.GetWorkflow() != nil:
 		// The called run checks its own apply, scale and workflow steps when they begin.
 		known := machinesOf(approved)
+		foreseen := slices.ContainsFunc(approved.GetActions(), func(a *provisionrv1.PlannedAction) bool {
+			return a.GetKind() == "workflow" && !anyText(a, hasPlaceholder)
+		})
 		for name := range machinesOf(now) {
-			if !known[name] && meddled(d.snapshot.MachineNamed(name).GetSpec().GetPool()) {
+			if known[name] {
+				continue
+			}
+			// Only an output or the run's own change explains a machine that approvers did not see.
+			if byRun, byOthers := changed(d.snapshot.MachineNamed(name).GetSpec().GetPool()); byOthers || foreseen && !byRun {
 				return true
 			}
 		}
@@ -136,7 +145,7 @@ func (d *drafter) departs(run *provisionrv1.WorkflowRun, gate *provisionrv1.Gate
 		return now.GetFingerprint() != approved.GetFingerprint()
 	}
 	for name := range d.seen {
-		if name.Kind == "Pool" && meddled(name.Name) {
+		if _, byOthers := changed(name.Name); name.Kind == "Pool" && byOthers {
 			return true
 		}
 	}
@@ -155,15 +164,16 @@ func machinesOf(step *provisionrv1.StepPlan) map[string]bool {
 	return names
 }
 
-// changedByOthers reports whether a pool has a revision after a time that neither the run nor the servers themselves made.
-func changedByOthers(s *state.Snapshot, run *provisionrv1.WorkflowRun, pool string, since time.Time) bool {
+// changedSince reports who made a pool's revisions after a time. Those of the servers themselves count for neither.
+func changedSince(s *state.Snapshot, run *provisionrv1.WorkflowRun, pool string, since time.Time) (byRun, byOthers bool) {
 	for r := range s.Revisions(pool) {
 		automatic := r.GetCaller().GetKind() == "" || r.GetCaller().GetKind() == "server"
-		if at := r.GetAt().AsTime(); at.After(since) && !automatic && !actedAt(s, run, r.GetCaller(), at) {
-			return true
+		if at := r.GetAt().AsTime(); at.After(since) && !automatic {
+			own := actedAt(s, run, r.GetCaller(), at)
+			byRun, byOthers = byRun || own, byOthers || !own
 		}
 	}
-	return false
+	return byRun, byOthers
 }
 
 // actedAt reports whether a run, or one that called it, was changing objects in a caller's name at a time. The run's own current step

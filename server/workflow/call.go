@@ -67,6 +67,8 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	out.output, out.outputProblem = responseOutput(used.redact(string(body)))
 	if status >= http.StatusBadRequest {
 		out.problem = joinReasons(fmt.Sprintf("%s answered %d", req.URL.Host, status), text.Clip(strings.TrimSpace(out.output), maxReason))
+	} else if status >= http.StatusMultipleChoices {
+		out.warning = fmt.Sprintf("the answer was %d, and a redirect is not followed: the request may have had no effect", status)
 	}
 	return out
 }

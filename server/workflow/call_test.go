@@ -55,6 +55,14 @@ func TestCallFailsOnAnErrorStatus(t *testing.T) {
 	})
 }
 
+func TestCallWarnsOfARedirect(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(out http.ResponseWriter, _ *http.Request) { http.Error(out, "see /login", http.StatusFound) })
+		w.launch(post)
+		w.reaches(runstate.Succeeded, "a redirect is not followed")
+	})
+}
+
 func TestCallWithoutAResponseIsUnknown(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.serve(func(http.ResponseWriter, *http.Request) {})

@@ -134,6 +134,22 @@ func TestStepAsksAgainIfItChangedAfterTheApproval(t *testing.T) {
 	}
 }
 
+func TestCalledWorkflowAsksAgainForMachinesThatWereNotShown(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.install("wipe", `steps: [{name: a, machines: {names: [web-2], labels: {tier: test}, steps: [{run: [wipe]}]}}]`)
+		w.launch(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, workflow: {name: wipe}}`)
+		w.gate("ask")
+		w.must(w.approve("bob"))
+		time.Sleep(10 * time.Second)
+		pool := w.Read().Pool("web")
+		labelled := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Labels: map[string]string{"tier": "test"}}, Spec: pool.GetSpec()}
+		objects := []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: labelled}}}
+		w.must(w.DoAs(admin("eve"), &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}))
+		w.gate("act")
+		w.ran()
+	})
+}
+
 func TestStepWithUnknownValuesAsksAgainOnlyAfterOthersChanges(t *testing.T) {
 	for _, meddle := range []bool{false, true} {
 		inWorld(t, 1, func(w *world) {

@@ -44,6 +44,8 @@ type outcome struct {
 	output  string
 	// outputProblem is why output is not the whole as it was printed.
 	outputProblem string
+	// warning is about a success that may be none.
+	warning string
 	// handle names the child run or the Rundeck execution.
 	handle string
 	// exit and files are set by commands.
@@ -97,7 +99,7 @@ func (p *planner) stepAction() (action, error) {
 	case spec.GetWait() != nil:
 		return p.waitAction(spec.GetWait(), nil)
 	case spec.GetTell() != "":
-		a = notify(r.text(spec.GetTell()))
+		a = notify(r.message(spec.GetTell()))
 	case spec.GetCall() != nil:
 		c := spec.GetCall()
 		a = httpCall{method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.body(c), headers: c.GetHeaders(), secret: c.GetSecret()}

@@ -9,10 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
-
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/mask"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -51,7 +49,7 @@ func (r *renderer) output(reference string) (string, error) {
 	}
 	step := r.run.GetSteps()[i]
 	if !keyed {
-		return wholeOutput(step)
+		return r.wholeOutput(step)
 	}
 	problem := step.GetOutputProblem()
 	for _, line := range slices.Backward(strings.Split(step.GetOutput(), "\n")) {
@@ -61,7 +59,7 @@ func (r *renderer) output(reference string) (string, error) {
 		case problem != "" && strings.Contains(value, unreadable):
 			return "", fmt.Errorf("the line %s=VALUE of step %s is cut or is not text: encode a binary value with base64", key, name)
 		default:
-			return strings.TrimSpace(value), nil
+			return r.unmasked(step, value)
 		}
 	}
 	if problem == problemCut {
@@ -70,12 +68,20 @@ func (r *renderer) output(reference string) (string, error) {
 	return "", fmt.Errorf("step %s printed no line %s=VALUE on standard output", name, key)
 }
 
-func wholeOutput(step *provisionrv1.StepRun) (string, error) {
+func (r *renderer) wholeOutput(step *provisionrv1.StepRun) (string, error) {
 	if problem := step.GetOutputProblem(); problem != "" {
 		return "", errs.New(errs.Invalid, "the output of step %[1]s %[2]s: make %[1]s print only a short text on standard output, "+
 			`or end with a line KEY=VALUE for {{ output "%[1]s.KEY" }}`, step.GetName(), problem)
 	}
-	return strings.TrimSpace(step.GetOutput()), nil
+	return r.unmasked(step, step.GetOutput())
+}
+
+// unmasked refuses a value in which a secret was masked, unless only people will read it: it is not what the step printed.
+func (r *renderer) unmasked(step *provisionrv1.StepRun, value string) (string, error) {
+	if label := mask.Label(value); label != "" && !r.forPeople {
+		return "", errs.New(errs.Invalid, "the output of step %s contains a secret, which is masked as %s and cannot be passed on", step.GetName(), label)
+	}
+	return strings.TrimSpace(value), nil
 }
 
 // passOutputs sets the variable of each of the steps whose output a script names.
@@ -83,27 +89,24 @@ func (r *renderer) passOutputs(script string, steps []*provisionrv1.StepRun, env
 	named := outputVariable.FindAllString(script, -1)
 	for _, step := range steps {
 		if name := variableOf(step.GetName()); slices.Contains(named, name) {
-			value, err := wholeOutput(step)
+			value, err := r.wholeOutput(step)
 			env[name], r.err = value, cmp.Or(r.err, err)
 		}
 	}
 }
 
-// outputIsRead reports whether another step, or a step of a parent run, may read the output of a run's current step. In doubt it does.
-func outputIsRead(s *state.Snapshot, run *provisionrv1.WorkflowRun) (read bool) {
-	step := state.CurrentStep(run)
-	_ = protorange.Range(run.GetSpec().ProtoReflect(), func(v protopath.Values) error { // The function returns no error.
-		text, _ := v.Index(-1).Value.Interface().(string)
-		read = read || slices.Contains(outputVariable.FindAllString(text, -1), variableOf(step.GetName()))
-		if _, template, ok := strings.Cut(text, "{{"); ok {
-			for _, call := range outputCall.FindAllStringSubmatch(template, -1) {
-				read = read || call[1] == "" || call[1] == step.GetName()
-			}
-		}
-		return nil
-	})
-	parent := s.Run(run.GetParent())
-	return read || parent != nil && int(step.GetStep()) == len(run.GetSpec().GetSteps())-1 && outputIsRead(s, parent)
+// readsOutput reports whether a script or a template reads the output of a step. inDoubt is the answer if the step's name is computed.
+func readsOutput(text, step string, inDoubt bool) bool {
+	_, template, _ := strings.Cut(text, "{{")
+	return slices.Contains(outputVariable.FindAllString(text, -1), variableOf(step)) ||
+		slices.ContainsFunc(outputCall.FindAllStringSubmatch(template, -1), func(call []string) bool { return call[1] == step || call[1] == "" && inDoubt })
+}
+
+// outputIsRead reports whether another step, or a step of a parent run, may read the output of a run's current step.
+func outputIsRead(s *state.Snapshot, run *provisionrv1.WorkflowRun) bool {
+	step, parent := state.CurrentStep(run), s.Run(run.GetParent())
+	return anyText(run.GetSpec(), func(text string) bool { return readsOutput(text, step.GetName(), true) }) ||
+		parent != nil && int(step.GetStep()) == len(run.GetSpec().GetSteps())-1 && outputIsRead(s, parent)
 }
 
 // CombinedOutput joins the distinct standard outputs of commands, of which some may be nil. If the result is not the whole as it was

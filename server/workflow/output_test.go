@@ -35,6 +35,8 @@ func TestWhatAStepPassesOn(t *testing.T) {
 		"too long":                {stdout: noise, reader: whole, failure: "the output of step work is longer than 16 KiB: make work print"},
 		"not UTF-8":               {stdout: "gr\xfcn", reader: whole, failure: "the output of step work is not valid UTF-8"},
 		"a NUL for a script":      {stdout: "a\x00b", reader: script, failure: "the output of step work contains a NUL byte"},
+		"a secret for a script":   {stdout: "/srv/[secret pw]", reader: script, failure: "step work contains a secret"},
+		"a secret for people":     {stdout: "/srv/[secret pw]", reader: whole, told: "/srv/[secret pw]"},
 		"another variable":        {stdout: "a\x00b", reader: strings.Replace(script, "_work", "_workers", 1)},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -48,6 +50,13 @@ func TestWhatAStepPassesOn(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReadingASkippedStepWarns(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.launch(`{name: find, if: "no", tell: dir}`, `{name: use, tell: '/srv/{{ output "find" }}'}`)
+		w.reaches(runstate.Succeeded, "warning in step use: it reads the output of step find, which is empty")
+	})
 }
 
 func TestOutputThatNoStepReadsStaysOutOfTheRecord(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/mask"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -31,9 +32,9 @@ func SealParameters(w *provisionrv1.Workflow, req *provisionrv1.RunWorkflowReque
 		value := given[p.GetName()]
 		switch {
 		case p.GetType() != "secret":
-		case len(value) > maxSecretParameter || strings.ContainsRune(value, 0):
-			return nil, nil, errs.New(errs.Invalid, "cannot run workflow %s: parameter %s: a secret has at most %d bytes, and no NUL",
-				req.GetName(), p.GetName(), maxSecretParameter)
+		case value != "" && len(strings.TrimSpace(value)) < mask.MinLength, len(value) > maxSecretParameter, strings.ContainsRune(value, 0):
+			return nil, nil, errs.New(errs.Invalid, "cannot run workflow %s: parameter %s: a secret has %d to %d bytes, and no NUL",
+				req.GetName(), p.GetName(), mask.MinLength, maxSecretParameter).WithHint("a shorter one could not be masked in the output")
 		case req.GetDryRun() && (value != "" || p.Default == nil):
 			given[p.GetName()] = state.RunSecretName(p.GetName(), "at-start")
 		case value == "":

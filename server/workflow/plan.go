@@ -148,7 +148,7 @@ func (p *planner) appendStep(index uint32) {
 func (p *planner) beginStep() {
 	index := len(p.run.GetSteps())
 	if index == len(p.run.GetSpec().GetSteps()) {
-		p.setState(runstate.Succeeded, "")
+		p.setState(runstate.Succeeded, mentionWarnings(p.run))
 		return
 	}
 	p.appendStep(uint32(index))
@@ -163,6 +163,8 @@ func (p *planner) beginStep() {
 		p.failStep(err.Error())
 	case !enabled:
 		p.endStep(runstate.Skipped, "its condition is false")
+	default:
+		p.warnOfMissingValues()
 	}
 }
 
@@ -175,15 +177,6 @@ func (p *planner) condition() (bool, error) {
 		p.warn(fmt.Sprintf("its condition %s is neither true nor false, so the step runs; compare the value with eq", p.spec().GetIf()))
 	}
 	return value, r.err
-}
-
-// warn adds a warning to the current step, once.
-func (p *planner) warn(warning string) {
-	known := slices.Contains(p.step.GetWarnings(), warning) || slices.Contains(p.change.GetStep().GetWarnings(), warning)
-	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !known {
-		s := p.editStep()
-		s.Warnings = append(slices.Clip(s.Warnings), warning)
-	}
 }
 
 // beginUndo begins undoing the newest step that still needs it, or ends the run if there is none.
@@ -257,6 +250,9 @@ func (p *planner) advanceOperation() {
 		return
 	}
 	out := p.request(p.id(), a)
+	if out.warning != "" {
+		p.warn(out.warning)
+	}
 	if out.handle != "" && out.handle != p.step.GetHandle() {
 		p.editStep().Handle = out.handle
 	}

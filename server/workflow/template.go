@@ -22,6 +22,8 @@ type renderer struct {
 	machine tmpl.RunMachine
 	budget  tmpl.Budget
 	err     error
+	// forPeople is set for messages.
+	forPeople bool
 }
 
 // renderer returns a renderer in which .Machine is m, which may be nil.
@@ -35,6 +37,13 @@ func (r *renderer) text(template string) string {
 	out, err := r.budget.Text(template, r.data(), r.output)
 	r.keep(template, err)
 	return out
+}
+
+// message renders a text that only people read.
+func (r *renderer) message(template string) string {
+	r.forPeople = true
+	defer func() { r.forPeople = false }()
+	return r.text(template)
 }
 
 // url renders the URL of a call.

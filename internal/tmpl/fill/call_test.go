@@ -35,6 +35,8 @@ func TestURL(t *testing.T) {
 		{"https://api-{{ V }}.example:{{ .Params.n }}/", "eu", "https://api-eu.example:3/"},
 		{"https://web{{ V }}/", "1", "https://web1/"},
 		{"https://h/a/{{ V }}/b", "..", ""},
+		{"https://h/items/{{ V }}", "", ""},
+		{"https://h/{{ V }}?a={{ V }}", "", "https://h/?a="},
 		{"https://h/a/.{{ V }}", ".", ""},
 		{"https://{{ V }}.example/", "other.example/", ""},
 		{"https://{{ V }}/", "a@b", ""},

@@ -22,7 +22,7 @@ var (
 
 	errHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
 		"and a path must begin with a / of the template")
-	errDots = errors.New("a value would make a part of the URL's path . or .., which leads to another path")
+	errDots = errors.New("a value would make a part of the URL's path empty, . or .., which leads to another path")
 )
 
 // URL escapes each value once. A value can be the host or a part of it, but cannot end the host, or move up in the path.
@@ -65,7 +65,9 @@ func URL(pieces []tmpl.Piece) (string, error) {
 	for segment := range strings.SplitAfterSeq(path, "/") {
 		text := escaped(segment)
 		name, _ := url.PathUnescape(strings.TrimSuffix(text, "/"))
-		if text != segment && (name == "." || name == "..") {
+		// An empty last part of /items/ID would address all items. An empty path addresses nothing else.
+		vanishes := name == "" && path != "/"+segment
+		if text != segment && (name == "." || name == ".." || vanishes) {
 			return "", errDots
 		}
 		out = append(out, text)

@@ -108,9 +108,9 @@ func secretValue(ctx context.Context, s render.Streams, args []string, file stri
 	case len(args) > 1 && (args[1] != "-" || file != ""):
 		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where other users could see it").
 			WithHint("use --from-file FILE, or - to read standard input")
-	case file != "":
+	case file != "" && file != "-":
 		return session.Interruptible(ctx, func() ([]byte, error) { return readSecretFile(file) })
-	case len(args) > 1:
+	case len(args) > 1, file == "-":
 		return session.Interruptible(ctx, func() ([]byte, error) { return readSecretValue(s.In) })
 	}
 	return session.AskSecret(ctx, s, args[0])

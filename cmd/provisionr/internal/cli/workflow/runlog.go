@@ -164,6 +164,9 @@ func (l *runLog) machine(at place, m *provisionrv1.MachineRun) bool {
 			delete(l.awaited, at)
 		}
 	}
+	if m.GetState() == runstate.Waiting && m.GetReason() != "" {
+		l.once(fmt.Sprint(at, m.GetReason()), m.GetName()+" waits: "+m.GetReason())
+	}
 	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
 		l.once(fmt.Sprint(at, m.GetState(), m.GetEnded()), fmt.Sprintf("%s %s: %s", m.GetName(), m.GetState(), m.GetReason()))
 	}

@@ -1,0 +1,47 @@
+package workflow
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// warn adds a warning to the current step, once. Everybody can read it, so it must not contain output.
+func (p *planner) warn(warning string) {
+	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(p.step.GetWarnings(), warning) {
+		s := p.editStep()
+		s.Warnings = append(slices.Clip(s.Warnings), warning)
+	}
+}
+
+// warnOfMissingValues warns, as a step begins, of values that it will not get. A condition may well ask whether a step had output.
+func (p *planner) warnOfMissingValues() {
+	step := state.ShallowCopy(p.spec())
+	step.If = ""
+	for _, earlier := range p.run.GetSteps()[:p.step.GetStep()] {
+		reads := func(text string) bool { return readsOutput(text, earlier.GetName(), false) }
+		if earlier.GetState() != runstate.Succeeded && earlier.GetOutput() == "" && anyText(step, reads) {
+			p.warn(fmt.Sprintf("it reads the output of step %s, which is empty because that step is %s", earlier.GetName(), earlier.GetState()))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(step.GetCall().GetHeaders())) {
+		if strings.Contains(step.GetCall().GetHeaders()[name], "{{") {
+			p.warn("the header " + name + " is sent as it is written, because headers are not templates")
+		}
+	}
+}
+
+// mentionWarnings returns the reason of a run that has succeeded.
+func mentionWarnings(run *provisionrv1.WorkflowRun) string {
+	for _, s := range run.GetSteps() {
+		if len(s.GetWarnings()) > 0 {
+			return fmt.Sprintf("with a warning in step %s: %s", s.GetName(), s.GetWarnings()[0])
+		}
+	}
+	return ""
+}
