@@ -39,13 +39,16 @@ func TestUpgrade(t *testing.T) {
 		{"a new server leads old ones", func() { u.upgradeServer(2); u.lead(2) }},
 		{"an old server leads new ones", func() { u.upgradeServer(1); u.lead(3) }},
 		{"the feature level rises", func() { u.upgradeServer(3); u.awaitNewLevel() }},
-		{"agents are upgraded", u.upgradeAgents},
 	} {
 		t.Log(step.name)
 		u.agentsAre(u.previous)
 		u.aroundRun(func() { u.undisturbed(step.do) })
 		u.rollOut(step.name)
 	}
+	u.agentsAre(u.previous)
+	u.holdWithOldAgent()
+	u.aroundRun(func() { u.undisturbed(u.upgradeAgents) })
+	u.rollOut("agents are upgraded")
 }
 
 // upgrade is a cluster on its way from the previous release to this one.

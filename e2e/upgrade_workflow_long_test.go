@@ -36,3 +36,11 @@ func (u *upgrade) aroundRun(step func()) {
 		u.t.Errorf("the run's output is lost:\n%s", log)
 	}
 }
+
+// holdWithOldAgent runs a step that needs a hold on a machine whose agent knows none, and must therefore be upgraded first.
+func (u *upgrade) holdWithOldAgent() {
+	u.pv("apply", "--yes", "-f", u.manifest(strings.NewReplacer("app-1", "full-3", "/opt/use", "/etc/full/link").Replace(coldCopy)))
+	if out := u.pv("workflow", "run", "cold-copy", "--follow"); strings.Contains(out, "warning") {
+		u.t.Errorf("the run was not held:\n%s", out)
+	}
+}
