@@ -29,7 +29,7 @@ test("each page answers its question within two clicks of the overview", async (
       expect(manual).toContain(question);
       await page.goto("/");
       for (const [i, name] of clicks.entries()) {
-        await page.locator(i === 0 ? "body" : "#tabs").getByRole("link", { name, exact: true }).click();
+        await page.locator(i === 0 ? "body" : "#tabs, #workflows").getByRole("link", { name, exact: true }).click();
       }
       await shows(page, answer);
     });
@@ -38,7 +38,8 @@ test("each page answers its question within two clicks of the overview", async (
 
 test("each page is accessible and fits a phone", async ({ admin: page, context }) => {
   // The page must hold still while axe-core measures it.
-  await page.route("/assets/live.js", (route) => route.fulfill({ contentType: "text/javascript", body: "export function follow() {}" }));
+  const body = "export function follow() {} export const sleep = () => new Promise(() => {});";
+  await page.route("/assets/live.js", (route) => route.fulfill({ contentType: "text/javascript", body }));
   for (const path of [...Object.keys(pages), ...forms]) {
     const response = await page.goto(path);
     expect(response?.headers()["content-security-policy"]).toMatch(/^default-src 'none'(?!.*unsafe)/);
