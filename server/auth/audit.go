@@ -34,6 +34,8 @@ func (d *Door) audited(method string) bool {
 		return true
 	case provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName:
 		return false // See AuditSignIn.
+	case provisionrv1.WorkflowService_GetWorkflowOutput_FullMethodName:
+		return false // An open page of the console reads it all the time, and GetWorkflowRun shows output without a record too.
 	}
 	return d.roles[method] != provisionrv1.Role_ROLE_VIEWER
 }
