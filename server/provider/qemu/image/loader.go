@@ -15,6 +15,7 @@ const grubModules = "/usr/lib/grub/i386-pc/biosdisk.mod"
 
 // loaderCommands print a failure on the console and start again: on a busy host, the firmware's reads of the disk can time out.
 const loaderCommands = `serial
+terminfo serial dumb
 terminal_output serial
 linux (hd0)/vmlinuz %s
 boot
@@ -51,7 +52,7 @@ func WithLoader(ctx context.Context, i Image) (Image, error) {
 		return Image{}, err
 	}
 	_, err = Run(ctx, "grub-mkimage", "-O", "i386-pc", "-p", "(hd0)/boot", "-c", config, "-o", loader+".new",
-		"serial", "terminal", "biosdisk", "ext2", "linux", "boot", "sleep", "reboot")
+		"serial", "terminfo", "terminal", "biosdisk", "ext2", "linux", "boot", "sleep", "reboot")
 	if err != nil {
 		return Image{}, err
 	}
