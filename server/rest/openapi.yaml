@@ -14170,6 +14170,9 @@ components:
           description: 'The latency of each API call. Default: 100ms.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
+        launchesPerSecond:
+          description: 'How many machines the cloud launches per second. Its other request limits change in proportion. Default: 2, as on EC2.'
+          type: number
         owner:
           description: The name of the server that runs the simulation.
           type: string
@@ -14186,6 +14189,7 @@ components:
         - capacity
         - faultRate
         - reclaimPerHour
+        - launchesPerSecond
       type: object
     SimProviderInput:
       additionalProperties: false
@@ -14221,6 +14225,11 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
+            - "null"
+        launchesPerSecond:
+          description: 'How many machines the cloud launches per second. Its other request limits change in proportion. Default: 2, as on EC2.'
+          type:
+            - number
             - "null"
         owner:
           description: The name of the server that runs the simulation.

@@ -772,8 +772,10 @@ type SimProvider struct {
 	FaultRate float64 `protobuf:"fixed64,7,opt,name=fault_rate,json=faultRate,proto3" json:"fault_rate,omitempty"`
 	// The fraction of spot machines reclaimed per hour.
 	ReclaimPerHour float64 `protobuf:"fixed64,8,opt,name=reclaim_per_hour,json=reclaimPerHour,proto3" json:"reclaim_per_hour,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// How many machines the cloud launches per second. Its other request limits change in proportion. Default: 2, as on EC2.
+	LaunchesPerSecond float64 `protobuf:"fixed64,9,opt,name=launches_per_second,json=launchesPerSecond,proto3" json:"launches_per_second,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SimProvider) Reset() {
@@ -858,6 +860,13 @@ func (x *SimProvider) GetFaultRate() float64 {
 func (x *SimProvider) GetReclaimPerHour() float64 {
 	if x != nil {
 		return x.ReclaimPerHour
+	}
+	return 0
+}
+
+func (x *SimProvider) GetLaunchesPerSecond() float64 {
+	if x != nil {
+		return x.LaunchesPerSecond
 	}
 	return 0
 }
@@ -1986,7 +1995,7 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\fQemuProvider\x12#\n" +
 	"\x05owner\x18\x01 \x01(\tB\r\xbaH\x04r\x02\x18?\xba\xf0\x18\x02\b\x01R\x05owner\x123\n" +
 	"\vaccelerator\x18\x02 \x01(\tB\x11\xbaH\x0er\fR\x00R\x03kvmR\x03tcgR\vaccelerator\x12\x16\n" +
-	"\x06golden\x18\x03 \x01(\bR\x06golden:\r\xb2\xf0\x18\t\b\x03\x12\x03url(\x01\"\xdb\x04\n" +
+	"\x06golden\x18\x03 \x01(\bR\x06golden:\r\xb2\xf0\x18\t\b\x03\x12\x03url(\x01\"\xa8\x05\n" +
 	"\vSimProvider\x12#\n" +
 	"\x05owner\x18\x01 \x01(\tB\r\xbaH\x04r\x02\x18?\xba\xf0\x18\x02\b\x01R\x05owner\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\x04R\x04seed\x12B\n" +
@@ -1999,7 +2008,8 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\bcapacity\x18\x06 \x01(\rR\bcapacity\x126\n" +
 	"\n" +
 	"fault_rate\x18\a \x01(\x01B\x17\xbaH\x14\x12\x12\x11\x00\x00\x00\x00\x00\x00\xf0?)\x00\x00\x00\x00\x00\x00\x00\x00R\tfaultRate\x12A\n" +
-	"\x10reclaim_per_hour\x18\b \x01(\x01B\x17\xbaH\x14\x12\x12\x19\x00\x00\x00\x00\x00@\x8f@)\x00\x00\x00\x00\x00\x00\x00\x00R\x0ereclaimPerHour:\xad\x01\xb2\xf0\x18\xa8\x01\b\x02\x12\x02id\x12\tparameter\x12\x06family\x12\x03url\x12\x04name \x01(\x010\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\akeyPair:\bidentity:\rpublicNetwork:\x06spread:\x0efirewallGroups:\x0fpublicAddresses:\fmetadataHopsH\x01\"\x18\n" +
+	"\x10reclaim_per_hour\x18\b \x01(\x01B\x17\xbaH\x14\x12\x12\x19\x00\x00\x00\x00\x00@\x8f@)\x00\x00\x00\x00\x00\x00\x00\x00R\x0ereclaimPerHour\x12K\n" +
+	"\x13launches_per_second\x18\t \x01(\x01B\x1b\xbaH\x14\x12\x12\x19\x00\x00\x00\x00\x00\x88\xc3@)\x00\x00\x00\x00\x00\x00\x00\x00\xb0\xed\x18\x06R\x11launchesPerSecond:\xad\x01\xb2\xf0\x18\xa8\x01\b\x02\x12\x02id\x12\tparameter\x12\x06family\x12\x03url\x12\x04name \x01(\x010\x01:\x05zones:\x05group:\rpublicAddress:\x04ipv6:\akeyPair:\bidentity:\rpublicNetwork:\x06spread:\x0efirewallGroups:\x0fpublicAddresses:\fmetadataHopsH\x01\"\x18\n" +
 	"\x0eStaticProvider:\x06\xb2\xf0\x18\x02\b\x04\"\x8f\x02\n" +
 	"\aNetwork\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +

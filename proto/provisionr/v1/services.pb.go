@@ -8255,6 +8255,104 @@ func (x *Removed) GetPool() string {
 	return ""
 }
 
+type CaptureProfileRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of cpu, heap, allocs and goroutine.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// How long the CPU is sampled, at most five minutes. Default: 30s.
+	Duration      *durationpb.Duration `protobuf:"bytes,2,opt,name=duration,proto3" json:"duration,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CaptureProfileRequest) Reset() {
+	*x = CaptureProfileRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CaptureProfileRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CaptureProfileRequest) ProtoMessage() {}
+
+func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CaptureProfileRequest.ProtoReflect.Descriptor instead.
+func (*CaptureProfileRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *CaptureProfileRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CaptureProfileRequest) GetDuration() *durationpb.Duration {
+	if x != nil {
+		return x.Duration
+	}
+	return nil
+}
+
+type ProfileChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProfileChunk) Reset() {
+	*x = ProfileChunk{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProfileChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProfileChunk) ProtoMessage() {}
+
+func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProfileChunk.ProtoReflect.Descriptor instead.
+func (*ProfileChunk) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *ProfileChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type ExportAuditTrailRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Start with the UTC day that contains this time. Default: the oldest day.
@@ -8265,7 +8363,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8277,7 +8375,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8290,7 +8388,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -8309,7 +8407,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8321,7 +8419,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8334,7 +8432,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -8352,7 +8450,7 @@ type SendTestNoticeRequest struct {
 
 func (x *SendTestNoticeRequest) Reset() {
 	*x = SendTestNoticeRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8364,7 +8462,7 @@ func (x *SendTestNoticeRequest) String() string {
 func (*SendTestNoticeRequest) ProtoMessage() {}
 
 func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8377,7 +8475,7 @@ func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeRequest.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 type SendTestNoticeResponse struct {
@@ -8391,7 +8489,7 @@ type SendTestNoticeResponse struct {
 
 func (x *SendTestNoticeResponse) Reset() {
 	*x = SendTestNoticeResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8403,7 +8501,7 @@ func (x *SendTestNoticeResponse) String() string {
 func (*SendTestNoticeResponse) ProtoMessage() {}
 
 func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8416,7 +8514,7 @@ func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeResponse.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SendTestNoticeResponse) GetServer() string {
@@ -8450,7 +8548,7 @@ type NoticeDelivery struct {
 
 func (x *NoticeDelivery) Reset() {
 	*x = NoticeDelivery{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8462,7 +8560,7 @@ func (x *NoticeDelivery) String() string {
 func (*NoticeDelivery) ProtoMessage() {}
 
 func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8475,7 +8573,7 @@ func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeDelivery.ProtoReflect.Descriptor instead.
 func (*NoticeDelivery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *NoticeDelivery) GetTarget() string {
@@ -8516,7 +8614,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8528,7 +8626,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8541,7 +8639,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -8561,7 +8659,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8573,7 +8671,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8586,7 +8684,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -8618,7 +8716,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8630,7 +8728,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8643,7 +8741,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -8704,7 +8802,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8716,7 +8814,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8729,7 +8827,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -8748,7 +8846,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8760,7 +8858,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8773,7 +8871,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -8801,7 +8899,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8813,7 +8911,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8826,7 +8924,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -8901,7 +8999,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8913,7 +9011,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8926,7 +9024,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -8988,7 +9086,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9000,7 +9098,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9013,7 +9111,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -9033,7 +9131,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9045,7 +9143,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9058,7 +9156,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -9080,7 +9178,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9092,7 +9190,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9105,7 +9203,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -9132,7 +9230,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9144,7 +9242,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9157,7 +9255,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -9175,7 +9273,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9187,7 +9285,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9200,7 +9298,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 type ListMembersResponse struct {
@@ -9212,7 +9310,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9224,7 +9322,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9237,7 +9335,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -9255,7 +9353,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9267,7 +9365,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9280,7 +9378,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 type CreateJoinTokenResponse struct {
@@ -9293,7 +9391,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9305,7 +9403,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9318,7 +9416,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -9347,7 +9445,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9359,7 +9457,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9372,7 +9470,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -9397,7 +9495,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9409,7 +9507,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9422,7 +9520,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 type SnapshotChunk struct {
@@ -9434,7 +9532,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9446,7 +9544,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9459,7 +9557,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -9477,7 +9575,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9489,7 +9587,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9502,7 +9600,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 type GetSessionResponse struct {
@@ -9522,7 +9620,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9632,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9645,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -9593,7 +9691,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9605,7 +9703,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9618,7 +9716,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 type RevokeCertificateRequest struct {
@@ -9632,7 +9730,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9644,7 +9742,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9657,7 +9755,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -9686,7 +9784,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9698,7 +9796,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9711,7 +9809,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -9740,7 +9838,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9752,7 +9850,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9765,7 +9863,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -9797,7 +9895,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9809,7 +9907,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9822,7 +9920,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -9836,7 +9934,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9848,7 +9946,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9861,7 +9959,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -9896,7 +9994,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9908,7 +10006,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9921,7 +10019,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -9970,7 +10068,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9982,7 +10080,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9995,7 +10093,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -10022,7 +10120,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10034,7 +10132,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10047,7 +10145,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -10077,7 +10175,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10089,7 +10187,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10102,7 +10200,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -10136,7 +10234,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10148,7 +10246,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10161,7 +10259,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -10187,7 +10285,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10199,7 +10297,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10212,7 +10310,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -10254,7 +10352,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10266,7 +10364,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10279,7 +10377,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -10314,7 +10412,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10326,7 +10424,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10339,7 +10437,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -10387,7 +10485,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10399,7 +10497,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10412,7 +10510,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -10440,7 +10538,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10452,7 +10550,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10465,7 +10563,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -11143,7 +11241,13 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\aRemoved\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04pool\x18\x03 \x01(\tR\x04pool\"K\n" +
+	"\x04pool\x18\x03 \x01(\tR\x04pool\"\x96\x01\n" +
+	"\x15CaptureProfileRequest\x127\n" +
+	"\x04kind\x18\x01 \x01(\tB#\xbaH r\x1eR\x03cpuR\x04heapR\x06allocsR\tgoroutineR\x04kind\x12D\n" +
+	"\bduration\x18\x02 \x01(\v2\x19.google.protobuf.DurationB\r\xbaH\n" +
+	"\xaa\x01\a\"\x03\b\xac\x02*\x00R\bduration\"\"\n" +
+	"\fProfileChunk\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"K\n" +
 	"\x17ExportAuditTrailRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\" \n" +
 	"\n" +
@@ -11387,7 +11491,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12i\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\" \xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012o\n" +
 	"\fWatchService\x12_\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\xbd\v\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\x9a\f\n" +
 	"\x0eClusterService\x12n\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
@@ -11401,7 +11505,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x84\x01\n" +
 	"\x0eSendTestNotice\x12$.provisionr.v1.SendTestNoticeRequest\x1a%.provisionr.v1.SendTestNoticeResponse\"%\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/server/test-notice\x12\x89\x01\n" +
 	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records\x12]\n" +
-	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x012\xa1\n" +
+	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x01\x12[\n" +
+	"\x0eCaptureProfile\x12$.provisionr.v1.CaptureProfileRequest\x1a\x1b.provisionr.v1.ProfileChunk\"\x04\xa8\xed\x18\x030\x012\xa1\n" +
 	"\n" +
 	"\rAccessService\x12e\n" +
 	"\tListUsers\x12\x1f.provisionr.v1.ListUsersRequest\x1a .provisionr.v1.ListUsersResponse\"\x15\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\v\x12\t/v1/users\x12j\n" +
@@ -11436,7 +11541,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 160)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 162)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
 	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
@@ -11556,432 +11661,437 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*WatchRequest)(nil),               // 115: provisionr.v1.WatchRequest
 	(*WatchResponse)(nil),              // 116: provisionr.v1.WatchResponse
 	(*Removed)(nil),                    // 117: provisionr.v1.Removed
-	(*ExportAuditTrailRequest)(nil),    // 118: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 119: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 120: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 121: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 122: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 123: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 124: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 125: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 126: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 127: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 128: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 129: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 130: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 131: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 132: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 133: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 134: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 135: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 136: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 137: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 138: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 139: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 140: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 141: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 142: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 143: provisionr.v1.EndSessionRequest
-	(*RevokeCertificateRequest)(nil),   // 144: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 145: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 146: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 147: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 148: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 149: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 150: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 151: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 152: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 153: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 154: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 155: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 156: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 157: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 158: provisionr.v1.CreateTokenResponse
-	nil,                                // 159: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 160: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 161: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 162: google.protobuf.Duration
-	(*Version)(nil),                    // 163: provisionr.v1.Version
-	(*Change)(nil),                     // 164: provisionr.v1.Change
-	(*Machine)(nil),                    // 165: provisionr.v1.Machine
-	(Consistency)(0),                   // 166: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 167: provisionr.v1.Pool
-	(*Proof)(nil),                      // 168: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 169: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 170: provisionr.v1.Caller
-	(*Undo)(nil),                       // 171: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 172: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 173: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 174: provisionr.v1.FieldChange
-	(Phase)(0),                         // 175: provisionr.v1.Phase
-	(*Zone)(nil),                       // 176: provisionr.v1.Zone
-	(*Network)(nil),                    // 177: provisionr.v1.Network
-	(*Provider)(nil),                   // 178: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 179: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 180: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 181: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 182: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 183: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 184: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 185: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 186: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 187: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 188: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 189: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 190: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 191: provisionr.v1.Grant
-	(*User)(nil),                       // 192: provisionr.v1.User
-	(*Token)(nil),                      // 193: provisionr.v1.Token
-	(Role)(0),                          // 194: provisionr.v1.Role
+	(*CaptureProfileRequest)(nil),      // 118: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),               // 119: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),    // 120: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 121: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),      // 122: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),     // 123: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),             // 124: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),         // 125: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 126: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 127: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 128: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 129: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 130: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 131: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 132: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 133: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 134: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 135: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 136: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 137: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 138: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 139: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 140: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 141: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 142: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 143: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 144: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 145: provisionr.v1.EndSessionRequest
+	(*RevokeCertificateRequest)(nil),   // 146: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 147: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 148: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 149: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 150: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 151: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 152: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 153: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 154: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 155: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 156: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 157: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 158: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 159: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 160: provisionr.v1.CreateTokenResponse
+	nil,                                // 161: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                // 162: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	(*Object)(nil),                     // 163: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 164: google.protobuf.Duration
+	(*Version)(nil),                    // 165: provisionr.v1.Version
+	(*Change)(nil),                     // 166: provisionr.v1.Change
+	(*Machine)(nil),                    // 167: provisionr.v1.Machine
+	(Consistency)(0),                   // 168: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 169: provisionr.v1.Pool
+	(*Proof)(nil),                      // 170: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 171: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 172: provisionr.v1.Caller
+	(*Undo)(nil),                       // 173: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 174: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 175: provisionr.v1.Failure
+	(*FieldChange)(nil),                // 176: provisionr.v1.FieldChange
+	(Phase)(0),                         // 177: provisionr.v1.Phase
+	(*Zone)(nil),                       // 178: provisionr.v1.Zone
+	(*Network)(nil),                    // 179: provisionr.v1.Network
+	(*Provider)(nil),                   // 180: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 181: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 182: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 183: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 184: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 185: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 186: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                   // 187: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),              // 188: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 189: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 190: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 191: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 192: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 193: provisionr.v1.Grant
+	(*User)(nil),                       // 194: provisionr.v1.User
+	(*Token)(nil),                      // 195: provisionr.v1.Token
+	(Role)(0),                          // 196: provisionr.v1.Role
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	161, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	162, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	163, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	164, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	163, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	165, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	161, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	163, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	164, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	163, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	161, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	162, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	164, // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	163, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	165, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	166, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	165, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	163, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	164, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	166, // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	165, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	167, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	12,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	162, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	162, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	166, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	164, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	168, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	15,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	163, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	166, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	162, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	167, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	163, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	166, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	162, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	163, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	165, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	168, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	169, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	165, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	168, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	165, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	28,  // 27: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	166, // 28: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	162, // 29: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	168, // 30: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	165, // 31: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	163, // 32: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	166, // 33: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	168, // 28: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 29: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	170, // 30: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	167, // 31: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	165, // 32: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	168, // 33: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	28,  // 34: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	163, // 35: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	166, // 36: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	169, // 37: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	170, // 38: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	165, // 35: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	168, // 36: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	171, // 37: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	172, // 38: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	30,  // 39: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	31,  // 40: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	163, // 41: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	169, // 42: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	165, // 41: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	171, // 42: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
 	29,  // 43: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	171, // 44: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	172, // 45: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	173, // 44: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	174, // 45: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
 	0,   // 46: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	172, // 47: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	169, // 48: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	169, // 49: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	173, // 50: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	163, // 51: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	164, // 52: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	163, // 53: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	166, // 54: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	174, // 47: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	171, // 48: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	171, // 49: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	175, // 50: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	165, // 51: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	166, // 52: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	165, // 53: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	168, // 54: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	41,  // 55: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	163, // 56: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	169, // 57: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	170, // 58: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	171, // 59: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	166, // 60: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	174, // 61: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	163, // 62: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	162, // 63: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	162, // 64: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	163, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	165, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	166, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	162, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	165, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	163, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	166, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 56: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	171, // 57: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	172, // 58: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	173, // 59: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	168, // 60: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	176, // 61: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	165, // 62: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	164, // 63: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	164, // 64: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	165, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	167, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	168, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	164, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	167, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	165, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	168, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
 	57,  // 72: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	169, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	162, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	171, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	164, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
 	62,  // 75: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
 	30,  // 76: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	163, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	169, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	166, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	171, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	168, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
 	68,  // 80: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	163, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	169, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	165, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	171, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
 	75,  // 83: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	163, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	163, // 85: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	175, // 86: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	166, // 87: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	176, // 88: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	163, // 89: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	177, // 90: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	163, // 91: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	178, // 92: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	163, // 93: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	166, // 94: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	179, // 95: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	166, // 96: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	165, // 85: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	177, // 86: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	168, // 87: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	178, // 88: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	165, // 89: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	179, // 90: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	165, // 91: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	180, // 92: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	165, // 93: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	168, // 94: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	181, // 95: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	168, // 96: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
 	86,  // 97: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	163, // 98: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	180, // 99: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	163, // 100: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	166, // 101: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	181, // 102: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	163, // 103: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	166, // 104: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 98: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	182, // 99: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	165, // 100: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	168, // 101: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	183, // 102: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	165, // 103: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	168, // 104: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
 	94,  // 105: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	163, // 106: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	182, // 107: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	166, // 108: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	165, // 106: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	184, // 107: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	168, // 108: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
 	99,  // 109: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	163, // 110: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	183, // 111: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	169, // 112: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	162, // 113: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	159, // 114: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	184, // 115: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	185, // 116: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	166, // 117: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 118: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	163, // 119: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	162, // 120: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	166, // 121: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	160, // 122: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	186, // 123: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	187, // 124: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	163, // 125: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	161, // 126: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	165, // 110: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	185, // 111: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	171, // 112: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	164, // 113: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	161, // 114: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	186, // 115: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	187, // 116: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	168, // 117: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	186, // 118: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	165, // 119: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	164, // 120: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	168, // 121: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	162, // 122: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	188, // 123: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	189, // 124: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	165, // 125: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	163, // 126: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
 	117, // 127: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	163, // 128: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	169, // 129: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	122, // 130: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	169, // 131: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	169, // 132: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	188, // 133: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	166, // 134: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	189, // 135: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	163, // 136: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	170, // 137: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	129, // 138: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	169, // 139: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	169, // 140: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	162, // 141: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	169, // 142: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	190, // 143: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	169, // 144: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	170, // 145: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	191, // 146: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	169, // 147: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	162, // 148: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	169, // 149: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	192, // 150: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	162, // 151: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	193, // 152: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	194, // 153: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	162, // 154: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	193, // 155: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	5,   // 156: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 157: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 158: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 159: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 160: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 161: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 162: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 163: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 164: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 165: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 166: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 167: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 168: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	32,  // 169: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	33,  // 170: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	34,  // 171: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 172: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	35,  // 173: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	39,  // 174: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 175: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	53,  // 176: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	55,  // 177: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 178: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	58,  // 179: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	59,  // 180: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	51,  // 181: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 182: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 183: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 184: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	48,  // 185: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	49,  // 186: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	55,  // 187: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 188: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	64,  // 189: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	76,  // 190: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	76,  // 191: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	76,  // 192: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 193: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	81,  // 194: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	81,  // 195: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	80,  // 196: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	71,  // 197: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	73,  // 198: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	84,  // 199: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	82,  // 200: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	83,  // 201: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	66,  // 202: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	69,  // 203: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	70,  // 204: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	76,  // 205: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	88,  // 206: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	90,  // 207: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	80,  // 208: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	92,  // 209: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	95,  // 210: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	96,  // 211: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	97,  // 212: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	81,  // 213: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	100, // 214: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	102, // 215: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	101, // 216: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	104, // 217: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	106, // 218: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	107, // 219: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	109, // 220: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	111, // 221: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	112, // 222: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	113, // 223: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	113, // 224: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	115, // 225: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	127, // 226: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	134, // 227: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	136, // 228: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	138, // 229: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	130, // 230: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	132, // 231: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	139, // 232: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	140, // 233: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	123, // 234: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	120, // 235: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	125, // 236: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	118, // 237: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	149, // 238: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	151, // 239: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	152, // 240: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	144, // 241: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	145, // 242: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	147, // 243: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	154, // 244: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	156, // 245: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	157, // 246: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	141, // 247: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	143, // 248: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	7,   // 249: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 250: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 251: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 252: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	167, // 253: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 254: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 255: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 256: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 257: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 258: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 259: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 260: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 261: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 262: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 263: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 264: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 265: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	36,  // 266: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	40,  // 267: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 268: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	54,  // 269: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	165, // 270: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	56,  // 271: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	21,  // 272: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	60,  // 273: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	52,  // 274: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 275: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 276: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 277: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	165, // 278: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	50,  // 279: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	61,  // 280: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	63,  // 281: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	65,  // 282: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	77,  // 283: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	78,  // 284: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	79,  // 285: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	176, // 286: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	177, // 287: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	178, // 288: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 289: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	72,  // 290: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	74,  // 291: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	85,  // 292: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 293: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 294: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	67,  // 295: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 296: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 297: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	87,  // 298: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	89,  // 299: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	91,  // 300: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 301: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	93,  // 302: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 303: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 304: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	98,  // 305: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	183, // 306: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 307: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	103, // 308: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	183, // 309: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	105, // 310: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	184, // 311: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	108, // 312: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	110, // 313: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	184, // 314: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	184, // 315: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	114, // 316: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	187, // 317: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	116, // 318: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	128, // 319: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	135, // 320: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	137, // 321: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 322: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	131, // 323: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	133, // 324: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	140, // 325: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 326: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	124, // 327: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	121, // 328: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	126, // 329: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	119, // 330: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	150, // 331: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 332: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	153, // 333: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 334: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	146, // 335: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	148, // 336: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	155, // 337: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	158, // 338: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 339: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	142, // 340: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 341: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	249, // [249:342] is the sub-list for method output_type
-	156, // [156:249] is the sub-list for method input_type
-	156, // [156:156] is the sub-list for extension type_name
-	156, // [156:156] is the sub-list for extension extendee
-	0,   // [0:156] is the sub-list for field type_name
+	165, // 128: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	164, // 129: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	171, // 130: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	124, // 131: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
+	171, // 132: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	171, // 133: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	190, // 134: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	168, // 135: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 136: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	165, // 137: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	172, // 138: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	131, // 139: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	171, // 140: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	171, // 141: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	164, // 142: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	171, // 143: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	192, // 144: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	171, // 145: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	172, // 146: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	193, // 147: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	171, // 148: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	164, // 149: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	171, // 150: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	194, // 151: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	164, // 152: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	195, // 153: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	196, // 154: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	164, // 155: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	195, // 156: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	5,   // 157: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 158: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 159: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	16,  // 160: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	18,  // 161: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	19,  // 162: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	20,  // 163: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 164: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	23,  // 165: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 166: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	13,  // 167: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	25,  // 168: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	27,  // 169: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	32,  // 170: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	33,  // 171: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	34,  // 172: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	37,  // 173: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	35,  // 174: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	39,  // 175: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	42,  // 176: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	53,  // 177: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	55,  // 178: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 179: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	58,  // 180: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	59,  // 181: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	51,  // 182: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	44,  // 183: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 184: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 185: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	48,  // 186: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	49,  // 187: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	55,  // 188: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 189: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	64,  // 190: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	76,  // 191: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	76,  // 192: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	76,  // 193: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	81,  // 194: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	81,  // 195: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	81,  // 196: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	80,  // 197: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	71,  // 198: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	73,  // 199: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	84,  // 200: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	82,  // 201: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	83,  // 202: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	66,  // 203: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	69,  // 204: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	70,  // 205: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	76,  // 206: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	88,  // 207: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	90,  // 208: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	80,  // 209: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	92,  // 210: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	95,  // 211: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	96,  // 212: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	97,  // 213: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	81,  // 214: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	100, // 215: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	102, // 216: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	101, // 217: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	104, // 218: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	106, // 219: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	107, // 220: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	109, // 221: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	111, // 222: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	112, // 223: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	113, // 224: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	113, // 225: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	115, // 226: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	129, // 227: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	136, // 228: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	138, // 229: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	140, // 230: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	132, // 231: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	134, // 232: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	141, // 233: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	142, // 234: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	125, // 235: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	122, // 236: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	127, // 237: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	120, // 238: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	118, // 239: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	151, // 240: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	153, // 241: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	154, // 242: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	146, // 243: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	147, // 244: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	149, // 245: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	156, // 246: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	158, // 247: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	159, // 248: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	143, // 249: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	145, // 250: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	7,   // 251: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 252: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 253: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 254: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	169, // 255: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 256: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 257: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 258: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 259: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 260: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 261: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 262: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 263: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 264: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 265: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 266: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 267: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	36,  // 268: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	40,  // 269: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 270: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	54,  // 271: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	167, // 272: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	56,  // 273: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	21,  // 274: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	60,  // 275: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	52,  // 276: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	45,  // 277: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 278: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 279: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	167, // 280: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	50,  // 281: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	61,  // 282: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	63,  // 283: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	65,  // 284: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	77,  // 285: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	78,  // 286: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	79,  // 287: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	178, // 288: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	179, // 289: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	180, // 290: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 291: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	72,  // 292: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	74,  // 293: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	85,  // 294: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 295: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 296: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	67,  // 297: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 298: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 299: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	87,  // 300: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	89,  // 301: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	91,  // 302: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 303: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	93,  // 304: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 305: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 306: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	98,  // 307: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	185, // 308: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 309: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	103, // 310: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	185, // 311: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	105, // 312: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	186, // 313: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	108, // 314: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	110, // 315: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	186, // 316: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	186, // 317: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	114, // 318: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	189, // 319: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	116, // 320: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	130, // 321: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	137, // 322: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	139, // 323: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 324: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	133, // 325: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	135, // 326: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	142, // 327: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 328: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	126, // 329: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	123, // 330: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	128, // 331: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	121, // 332: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	119, // 333: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	152, // 334: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 335: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	155, // 336: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 337: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	148, // 338: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	150, // 339: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	157, // 340: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	160, // 341: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 342: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	144, // 343: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	21,  // 344: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	251, // [251:345] is the sub-list for method output_type
+	157, // [157:251] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -12026,15 +12136,15 @@ func file_provisionr_v1_services_proto_init() {
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[149].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[154].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[151].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[156].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   160,
+			NumMessages:   162,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -3514,6 +3514,7 @@ const (
 	ClusterService_SendTestNotice_FullMethodName     = "/provisionr.v1.ClusterService/SendTestNotice"
 	ClusterService_ListAuditRecords_FullMethodName   = "/provisionr.v1.ClusterService/ListAuditRecords"
 	ClusterService_ExportAuditTrail_FullMethodName   = "/provisionr.v1.ClusterService/ExportAuditTrail"
+	ClusterService_CaptureProfile_FullMethodName     = "/provisionr.v1.ClusterService/CaptureProfile"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -3545,6 +3546,8 @@ type ClusterServiceClient interface {
 	ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error)
 	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
 	ExportAuditTrail(ctx context.Context, in *ExportAuditTrailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AuditChunk], error)
+	// Streams a profile of the server that answers, in the format of `go tool pprof`.
+	CaptureProfile(ctx context.Context, in *CaptureProfileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProfileChunk], error)
 }
 
 type clusterServiceClient struct {
@@ -3696,6 +3699,25 @@ func (c *clusterServiceClient) ExportAuditTrail(ctx context.Context, in *ExportA
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_ExportAuditTrailClient = grpc.ServerStreamingClient[AuditChunk]
 
+func (c *clusterServiceClient) CaptureProfile(ctx context.Context, in *CaptureProfileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProfileChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[3], ClusterService_CaptureProfile_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CaptureProfileRequest, ProfileChunk]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_CaptureProfileClient = grpc.ServerStreamingClient[ProfileChunk]
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -3725,6 +3747,8 @@ type ClusterServiceServer interface {
 	ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error)
 	// Streams the audit trail of the server that answers as JSON lines, exactly as stored, so that its hash chain can be verified.
 	ExportAuditTrail(*ExportAuditTrailRequest, grpc.ServerStreamingServer[AuditChunk]) error
+	// Streams a profile of the server that answers, in the format of `go tool pprof`.
+	CaptureProfile(*CaptureProfileRequest, grpc.ServerStreamingServer[ProfileChunk]) error
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -3770,6 +3794,9 @@ func (UnimplementedClusterServiceServer) ListAuditRecords(context.Context, *List
 }
 func (UnimplementedClusterServiceServer) ExportAuditTrail(*ExportAuditTrailRequest, grpc.ServerStreamingServer[AuditChunk]) error {
 	return status.Error(codes.Unimplemented, "method ExportAuditTrail not implemented")
+}
+func (UnimplementedClusterServiceServer) CaptureProfile(*CaptureProfileRequest, grpc.ServerStreamingServer[ProfileChunk]) error {
+	return status.Error(codes.Unimplemented, "method CaptureProfile not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -3983,6 +4010,17 @@ func _ClusterService_ExportAuditTrail_Handler(srv interface{}, stream grpc.Serve
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ClusterService_ExportAuditTrailServer = grpc.ServerStreamingServer[AuditChunk]
 
+func _ClusterService_CaptureProfile_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CaptureProfileRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ClusterServiceServer).CaptureProfile(m, &grpc.GenericServerStream[CaptureProfileRequest, ProfileChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ClusterService_CaptureProfileServer = grpc.ServerStreamingServer[ProfileChunk]
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -4041,6 +4079,11 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ExportAuditTrail",
 			Handler:       _ClusterService_ExportAuditTrail_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "CaptureProfile",
+			Handler:       _ClusterService_CaptureProfile_Handler,
 			ServerStreams: true,
 		},
 	},
