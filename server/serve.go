@@ -155,6 +155,8 @@ func (s *Server) bootHandler() (http.Handler, error) {
 
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	loop, err := reconcile.New(reconcile.Config{
+		Planned: func() { s.plans.Add(1) },
+
 		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.providers, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
 		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -65,6 +66,8 @@ type Server struct {
 	warner  *notify.Warner
 	// apiPort and agentPort are the listeners, which get the gateways of networks that appear later.
 	apiPort, agentPort *merged
+	// plans counts those of the control loop.
+	plans atomic.Uint64
 }
 
 // Run runs a member until ctx ends, which is not an error.

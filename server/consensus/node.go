@@ -47,6 +47,8 @@ type Node struct {
 	closed     sync.Once
 	closeErr   error
 	fatal      sync.Once
+
+	commands atomic.Uint64
 }
 
 // Open reads the data directory and starts the member. A member that was never part of a cluster waits for Bootstrap or

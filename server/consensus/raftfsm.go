@@ -22,8 +22,13 @@ func (f raftFSM) Apply(entry *raft.Log) any {
 		return []fsm.Result(nil)
 	}
 	f.appliedBytes.Add(uint64(len(entry.Data)))
-	return f.config.FSM.Apply(entry.Index, entry.Data)
+	results := f.config.FSM.Apply(entry.Index, entry.Data)
+	f.commands.Add(uint64(len(results)))
+	return results
 }
+
+// Commands returns how many commands this process has applied. An entry of the log holds any number of them.
+func (n *Node) Commands() uint64 { return n.commands.Load() }
 
 func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	s, err := f.config.FSM.Snapshot()

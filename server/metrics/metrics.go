@@ -24,6 +24,8 @@ type Config struct {
 	// Status is this server's view of itself, and Leader the leader's name or "".
 	Status func() *provisionrv1.MemberStatus
 	Leader func() string
+	// Commands and Plans count the commands that this server has applied and the plans of its control loop.
+	Commands, Plans func() uint64
 	// Rollouts returns the rollout status of each pool.
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
 	// DNS returns the counters of each DNS listener.

@@ -82,6 +82,8 @@ type Config struct {
 	OrphanGrace time.Duration
 	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
+	// Planned is called after each plan. Default: plans are not counted.
+	Planned func()
 	// Hook, where set, is called at every point between two steps that a crash could separate: OP.before, OP.called and
 	// OP.committed. For tests.
 	Hook func(point string)
@@ -106,6 +108,9 @@ func New(c Config) (*Loop, error) {
 	c.OrphanGrace = cmp.Or(c.OrphanGrace, planner.DefaultOrphanGrace)
 	if c.TraceLaunch == nil {
 		c.TraceLaunch = func(context.Context, *provisionrv1.Machine) func(error) { return func(error) {} }
+	}
+	if c.Planned == nil {
+		c.Planned = func() {}
 	}
 	if c.Hook == nil {
 		c.Hook = func(string) {}

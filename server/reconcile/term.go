@@ -85,6 +85,7 @@ func (t *term) run(ctx context.Context) error {
 		t.Observe(snapshot, t.desiredHashIn(snapshot), connected, complete, start)
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
 		actions, wake := planner.Plan(t.view(snapshot), start)
+		t.Planned()
 		for _, e := range t.pendingEvents {
 			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
 		}
