@@ -27,6 +27,8 @@ type memory struct {
 
 	mu   sync.Mutex
 	done map[string][sha256.Size]byte
+	// running has the fingerprint of what each running service was started with.
+	running map[string][sha256.Size]byte
 }
 
 // resources returns a real machine's resources, with all except files and hosts replaced by in-memory ones.
@@ -41,7 +43,9 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 		if ordered, ok := r.(converge.Ordered); ok {
 			one.after = ordered.After()
 		}
-		list[n] = one
+		if list[n] = one; kind == "service" {
+			list[n] = asService(one)
+		}
 	}
 	return list
 }

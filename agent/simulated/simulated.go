@@ -60,7 +60,7 @@ func Run(ctx context.Context, m Machine) (err error) {
 		return errs.New(errs.Internal, "cannot install a simulated machine: %w", err)
 	}
 	logger := cmp.Or(m.Logger, slog.New(slog.DiscardHandler))
-	kept := &memory{host: h, done: map[string][32]byte{}}
+	kept := &memory{host: h, done: map[string][32]byte{}, running: map[string][32]byte{}}
 	if m.Supervise == nil {
 		m.Supervise = RunAgent
 	}
@@ -69,7 +69,7 @@ func Run(ctx context.Context, m Machine) (err error) {
 		Prover: func(last func(context.Context) (*converge.Run, error)) (agent.Prover, error) {
 			return NewProver(last), nil
 		},
-		Facts: facts.Collect, Examine: examine,
+		Facts: facts.Collect, Examine: examine, Commands: commands{},
 	}})
 }
 

@@ -146,7 +146,7 @@ func TestMachinesLive(t *testing.T) {
 		for {
 			m := in.Next(t)
 			if out := m.GetExecOutput(); out != nil {
-				if !strings.Contains(out.GetError(), "remote commands are not supported") {
+				if string(out.GetStderr()) != "simulated: id was not run\n" {
 					t.Errorf("exec answered %v", out)
 				}
 				break

@@ -42,6 +42,19 @@ func EC2Limits() map[string]provider.Bucket {
 	}
 }
 
+// limitsFor returns EC2Limits in proportion to a launch rate. Zero stands for EC2's own.
+func limitsFor(launchesPerSecond float64) map[string]provider.Bucket {
+	limits := EC2Limits()
+	if launchesPerSecond == 0 {
+		return limits
+	}
+	factor := launchesPerSecond / limits[opLaunch].Rate
+	for op, b := range limits {
+		limits[op] = provider.Bucket{Size: max(1, int(float64(b.Size)*factor)), Rate: b.Rate * factor}
+	}
+	return limits
+}
+
 // bucket is a token bucket on the cloud's side. It is full at first.
 type bucket struct {
 	provider.Bucket

@@ -26,7 +26,7 @@ type Config struct {
 	Spec *provisionrv1.SimProvider
 	// CallsPerSecond bounds all calls together, beside the buckets of Limits. Zero: no further bound.
 	CallsPerSecond float64
-	// Limits are the API's token buckets by op. Nil: EC2Limits.
+	// Limits are the API's token buckets by op. Nil: EC2Limits, scaled to the launch rate of Spec.
 	Limits map[string]provider.Bucket
 	// Boot runs a machine until ctx ends: see Cloud.Boot. Nil: machines never join.
 	Boot func(ctx context.Context, m Machine) error
@@ -55,7 +55,7 @@ func New(c Config) (*Provider, error) {
 		CallsPerSecond: c.CallsPerSecond, FaultRate: s.GetFaultRate(), ReclaimPerHour: s.GetReclaimPerHour(), Boot: c.Boot,
 	}
 	if cloud.Limits == nil {
-		cloud.Limits = EC2Limits()
+		cloud.Limits = limitsFor(s.GetLaunchesPerSecond())
 	}
 	if s.GetLatency() != nil {
 		cloud.Latency = s.GetLatency().AsDuration()

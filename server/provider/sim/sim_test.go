@@ -107,6 +107,22 @@ func TestLimits(t *testing.T) {
 	})
 }
 
+func TestLaunchRateScalesAllLimits(t *testing.T) {
+	for rate, want := range map[float64][2]provider.Bucket{
+		0:   {{Size: 5, Rate: 2}, {Size: 100, Rate: 5}},
+		0.2: {{Size: 1, Rate: 0.2}, {Size: 10, Rate: 0.5}},
+		200: {{Size: 500, Rate: 200}, {Size: 10000, Rate: 500}},
+	} {
+		p, err := sim.New(sim.Config{ClusterID: "any", Spec: &provisionrv1.SimProvider{LaunchesPerSecond: rate}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := [2]provider.Bucket{p.Cloud().Limits["launch"], p.Cloud().Limits["terminate"]}; got != want {
+			t.Errorf("at %v launches a second, launches and terminations are limited to %v, want %v", rate, got, want)
+		}
+	}
+}
+
 func TestListsLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cloud := &sim.Cloud{Lag: 10 * time.Second}

@@ -1,0 +1,18 @@
+package simulated
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/provisionr/provisionr/agent/host"
+)
+
+// commands lets every command succeed without running it.
+type commands struct{}
+
+// Stream writes nothing to stdout, which workflows would take for a result.
+func (commands) Stream(_ context.Context, c host.Command, _, stderr io.Writer) (int, error) {
+	_, err := fmt.Fprintf(stderr, "simulated: %s was not run\n", c.Path)
+	return 0, err
+}

@@ -1,0 +1,126 @@
+package simulated
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// asService gives a resource of the kind service the interruptions of the real one.
+func asService(r *remembered) converge.Resource {
+	want := r.listed(strings.TrimPrefix(r.name, "service/"))
+	switch {
+	case want == nil:
+		return unlisted{r}
+	case slices.Contains([]string{".timer", ".path"}, path.Ext(want.Name)): // They only start other units.
+		return r
+	}
+	return &service{remembered: r, want: want}
+}
+
+// listed returns the pool's service of that name, or nil.
+func (r *remembered) listed(name string) *agentv1.Service {
+	for _, s := range r.state.Pool.GetServices() {
+		if s.Name == name {
+			return s
+		}
+	}
+	return nil
+}
+
+// service restarts when its unit or a file of its restartOn changes.
+type service struct {
+	*remembered
+	want *agentv1.Service
+	// foreseen is set in a preview in which such a file would change.
+	foreseen bool
+}
+
+// inputs returns the fingerprint of what the service would be started with now.
+func (s *service) inputs() [sha256.Size]byte {
+	all := fmt.Appendf(nil, "%q %q", s.want.GetContent(), s.want.GetOverride())
+	for _, file := range s.want.RestartOn {
+		content, _ := s.host.ReadFile(file) // An absent file is like an empty one.
+		all = fmt.Appendf(all, " %q", content)
+	}
+	return sha256.Sum256(all)
+}
+
+func (s *service) status() (runs, outdated bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	started, runs := s.running[s.want.Name]
+	return runs, runs && (s.foreseen || started != s.inputs())
+}
+
+func (s *service) restartDiff() converge.Diff {
+	return converge.Diff{Text: "simulated: " + s.want.Name + " is to restart"}
+}
+
+func (s *service) Check(ctx context.Context) (converge.Diff, error) {
+	if _, outdated := s.status(); outdated {
+		return s.restartDiff(), nil
+	}
+	return s.remembered.Check(ctx)
+}
+
+// Foresee implements converge.Dependent.
+func (s *service) Foresee(differs func(resource string) bool) converge.Diff {
+	runs, _ := s.status()
+	if !runs || !slices.ContainsFunc(s.want.RestartOn, func(file string) bool { return differs("file/" + file) }) {
+		return converge.Diff{}
+	}
+	s.foreseen = true
+	return s.restartDiff()
+}
+
+// Interrupts implements converge.Interrupting.
+func (s *service) Interrupts(context.Context) (string, error) {
+	switch runs, outdated := s.status(); {
+	case runs && !s.want.Running:
+		return "stop " + s.want.Name + ": the manifest lists it as stopped (simulated)", nil
+	case outdated:
+		return "restart " + s.want.Name + ": its unit or files change (simulated)", nil
+	}
+	return "", nil
+}
+
+func (s *service) Apply(ctx context.Context) error {
+	s.mu.Lock()
+	if s.foreseen = false; s.want.Running {
+		s.running[s.want.Name] = s.inputs()
+	} else {
+		delete(s.running, s.want.Name)
+	}
+	s.mu.Unlock()
+	return s.remembered.Apply(ctx)
+}
+
+// unlisted stops the services that the pool no longer lists.
+type unlisted struct{ *remembered }
+
+// Interrupts implements converge.Interrupting.
+func (u unlisted) Interrupts(context.Context) (string, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(u.running)) {
+		if u.listed(name) == nil {
+			return "stop " + name + ": no longer listed (simulated)", nil
+		}
+	}
+	return "", nil
+}
+
+func (u unlisted) Apply(ctx context.Context) error {
+	u.mu.Lock()
+	maps.DeleteFunc(u.running, func(name string, _ [sha256.Size]byte) bool { return u.listed(name) == nil })
+	u.mu.Unlock()
+	return u.remembered.Apply(ctx)
+}

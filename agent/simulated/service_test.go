@@ -1,0 +1,54 @@
+package simulated
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestWhatInterruptsAService(t *testing.T) {
+	h := &host.Host{Root: t.TempDir(), Commands: none{}, Units: none{}}
+	m := &memory{host: h, done: map[string][32]byte{}, running: map[string][32]byte{}}
+	app := &agentv1.Service{Name: "app.service", Running: true, RestartOn: []string{"/app.conf"}}
+	pool := &agentv1.PoolComponent{Services: []*agentv1.Service{app}}
+	for _, step := range []struct {
+		name   string
+		change func()
+		want   string
+	}{
+		{"the first start", func() {}, ""},
+		{"enabling it", func() { app.Enabled = true }, ""},
+		{"another file", func() { _ = write(h, "/other.conf", "1", 0o644) }, ""},
+		{"its file", func() { _ = write(h, "/app.conf", "1", 0o644) }, "restart app.service"},
+		{"its unit", func() { app.Override = proto.String("[Service]") }, "restart app.service"},
+		{"stopping it", func() { app.Running = false }, "stop app.service"},
+		{"starting it", func() { app.Running = true }, ""},
+		{"removing it", func() { pool.Services = nil }, "stop app.service"},
+	} {
+		step.change()
+		got := ""
+		for _, r := range m.resources(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: pool}, h) {
+			service, ok := r.(converge.Interrupting)
+			if !ok || !strings.HasPrefix(r.Name(), "service/") {
+				continue
+			}
+			if diff, _ := r.Check(t.Context()); !diff.Empty() {
+				what, _ := service.Interrupts(t.Context())
+				action, _, _ := strings.Cut(what, ":")
+				got += action
+				if err := r.Apply(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if got != step.want {
+			t.Errorf("%s interrupts %q, want %q", step.name, got, step.want)
+		}
+	}
+}
