@@ -111,6 +111,13 @@ func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s.eventually(`removed s2`, s.doc("operations.md: cluster remove s2"), "--yes")
 }
 
+func TestProfileIsSavedAndAudited(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.expect(`saved cpu.pprof`, s.doc("operations.md: cluster profile cpu", "30s", "1ms"))
+	s.shows("audit trail --method profile", `CaptureProfile +ok +kind=cpu`)
+}
+
 // TestRespondToTheft runs the commands of docs/operations.md that revoke access and rotate keys.
 func TestRespondToTheft(t *testing.T) {
 	s := newSite(t)

@@ -1,0 +1,50 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const defaultProfileDuration = 30 * time.Second
+
+// CaptureProfile sends nothing until the profile is complete, so that a slow client cannot keep the profiler running.
+func (s *clusterService) CaptureProfile(
+	req *provisionrv1.CaptureProfileRequest, stream provisionrv1.ClusterService_CaptureProfileServer,
+) error {
+	var profile bytes.Buffer
+	if err := writeProfile(stream.Context(), &profile, req); err != nil {
+		return err
+	}
+	for chunk := range slices.Chunk(profile.Bytes(), 64<<10) {
+		if err := stream.Send(&provisionrv1.ProfileChunk{Data: chunk}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func writeProfile(ctx context.Context, w io.Writer, req *provisionrv1.CaptureProfileRequest) error {
+	if req.Kind != "cpu" {
+		runtime.GC() // Memory profiles are as of the last collection.
+		return pprof.Lookup(req.Kind).WriteTo(w, 0)
+	}
+	if err := pprof.StartCPUProfile(w); err != nil {
+		return errs.New(errs.Conflict, "cannot profile the CPU: %w", err).WithHint("wait until the other profile has ended")
+	}
+	defer pprof.StopCPUProfile()
+	select {
+	case <-time.After(cmp.Or(req.Duration.AsDuration(), defaultProfileDuration)):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
