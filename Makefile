@@ -257,7 +257,7 @@ fuzz: ## Fuzz every parser of outside bytes for FUZZTIME each (default 30s)
 ##@ Measure
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-rollout bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-fleet bench-rollout bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)
@@ -283,6 +283,10 @@ bench-dns: prerequisites build ## Measure the DNS server beside NSD and Knot, an
 .PHONY: bench-launch
 bench-launch: ## Measure launches against EC2's token buckets, and the polling of many machines, on a simulated cloud
 	@tools/bench-launch
+
+.PHONY: bench-fleet
+bench-fleet: $(if $(SERVER),,build) ## Measure a server with SIZES (default "100 1000") simulated machines in POOLS pools
+	@tools/bench-fleet
 
 .PHONY: bench-rollout
 bench-rollout: prerequisites build ## Measure how soon a change is everywhere, beside restarts by hand and the budget's minimum (root)

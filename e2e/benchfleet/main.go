@@ -1,0 +1,136 @@
+// Benchfleet measures what a server's work costs as its fleet grows. Start it with tools/bench-fleet, which describes its settings.
+//
+// The server is the real binary. The machines are slots of a static provider, adopted through the API, and their agents (package
+// simulated) run in child processes, so they outlive the server. The bare gRPC server that it is compared with is another child.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// maxMachines is what the addresses of the machines' network allow, with room for additions.
+const maxMachines = 60000
+
+// settings of a run.
+type settings struct {
+	binary, profiles string
+	// serverDir is on a disk and machinesDir in memory. The caller removes both.
+	serverDir, machinesDir string
+	sizes                  []int
+	pools                  int
+	scenarios              []string
+	limit                  time.Duration
+}
+
+func main() {
+	if len(os.Args) == 2 && os.Args[1] == childArgument {
+		serveParent()
+		return
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	s, err := parseFlags()
+	if err == nil {
+		err = run(ctx, s)
+	}
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench-fleet:", err)
+		os.Exit(1)
+	}
+}
+
+func parseFlags() (s settings, err error) {
+	flag.StringVar(&s.binary, "server", "", "the server's binary, with its agent beside it")
+	flag.StringVar(&s.serverDir, "server-dir", "", "directory for the server's data")
+	flag.StringVar(&s.machinesDir, "machines-dir", "", "directory for the machines' files")
+	flag.StringVar(&s.profiles, "profiles", "", "directory for the server's profiles and log")
+	flag.IntVar(&s.pools, "pools", 1, "number of pools that share the machines")
+	flag.DurationVar(&s.limit, "limit", 10*time.Minute, "time limit of each scenario")
+	sizes, selected := flag.String("sizes", "", "numbers of machines"), flag.String("scenarios", "", "scenarios to run (default: all)")
+	flag.Parse()
+	for _, word := range strings.Fields(*sizes) {
+		size, err := strconv.Atoi(word)
+		if err != nil || s.pools < 1 || size < s.pools || size > maxMachines || size%s.pools != 0 {
+			return s, fmt.Errorf("cannot divide %q machines among %d pools: give a multiple, at most %d", word, s.pools, maxMachines)
+		}
+		s.sizes = append(s.sizes, size)
+	}
+	slices.Sort(s.sizes)
+	if s.sizes = slices.Compact(s.sizes); len(s.sizes) == 0 {
+		return s, errors.New("no size is given")
+	}
+	var known []string
+	for _, one := range scenarios() {
+		known = append(known, one.name)
+	}
+	if s.scenarios = strings.Fields(*selected); len(s.scenarios) == 0 {
+		s.scenarios = known
+	}
+	for _, name := range s.scenarios {
+		if !slices.Contains(known, name) {
+			return s, fmt.Errorf("there is no scenario %q: choose from %s", name, strings.Join(known, " "))
+		}
+	}
+	if s.profiles != "" {
+		err = os.MkdirAll(s.profiles, 0o755)
+	}
+	return s, err
+}
+
+func run(ctx context.Context, s settings) error {
+	var all []*results
+	for _, size := range s.sizes {
+		r := newResults(size, s.pools)
+		if err := runSize(ctx, s, r); err != nil {
+			return err
+		}
+		all = append(all, r)
+	}
+	printGrowth(all)
+	return nil
+}
+
+// runSize runs the scenarios on a new cluster. One that fails is short, and no error.
+func runSize(ctx context.Context, s settings, r *results) error {
+	f, err := newFleet(ctx, s, r)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	for _, one := range scenarios() {
+		required := one.name == "apply"
+		if !required && !slices.Contains(s.scenarios, one.name) {
+			continue
+		}
+		progress("%s: %s", r.label, one.name)
+		limited, cancel := context.WithTimeout(ctx, s.limit)
+		err := f.play(limited, one)
+		cancel()
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err == nil {
+			continue
+		}
+		progress("%s: %s did not finish: %v", r.label, one.name, err)
+		printResult(one.name+"_finished_"+r.label, 0, "runs", "1", false)
+		if required {
+			break
+		}
+	}
+	return nil
+}
+
+func progress(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"io"
+	"net/rpc"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// childArgument makes this program a child, which serves Agents and Bare on its standard streams.
+const childArgument = "child"
+
+// process is a running program, which dies with this one.
+type process struct{ cmd *exec.Cmd }
+
+func start(cmd *exec.Cmd) (process, error) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return process{cmd}, cmd.Start()
+}
+
+// kill may be repeated.
+func (p process) kill() { _, _ = p.cmd.Process.Kill(), p.cmd.Wait() }
+
+// cpu returns the time that the process has used, or 0 if it has ended. Its clock is exact, while /proc counts in 10 ms.
+func (p process) cpu() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(int32(^p.cmd.Process.Pid<<3|2), &t) // The ID is that of clock_getcpuclockid(3).
+	return time.Duration(t.Nano())
+}
+
+// kib returns a line of proc_pid_status(5), such as VmHWM, or 0 if the process has ended.
+func (p process) kib(name string) float64 {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(p.cmd.Process.Pid) + "/status")
+	value, _ := valueOf(string(status), name+":")
+	return value
+}
+
+// valueOf returns the number after the word that begins a line.
+func valueOf(text, word string) (value float64, found bool) {
+	for line := range strings.Lines(text) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == word {
+			value, err := strconv.ParseFloat(fields[1], 64)
+			return value, err == nil
+		}
+	}
+	return 0, false
+}
+
+// child is another process of this program.
+type child struct {
+	process
+	*rpc.Client
+}
+
+type pipes struct {
+	io.Reader
+	io.WriteCloser
+}
+
+func startChild() (*child, error) {
+	cmd := exec.Command("/proc/self/exe", childArgument)
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	p, err := start(cmd)
+	if err != nil {
+		return nil, err
+	}
+	return &child{p, rpc.NewClient(pipes{out, in})}, nil
+}
+
+func serveParent() {
+	server := rpc.NewServer()
+	// Both have methods of the form that package rpc needs.
+	_, _ = server.Register(&Agents{machines: map[string]*machine{}}), server.Register(&Bare{})
+	server.ServeConn(pipes{os.Stdin, os.Stdout})
+}
