@@ -86,6 +86,14 @@ func (s *Snapshot) Machines() iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, idIndex, nil)
 }
 
+// MachinesFrom is [Snapshot.Machines] without those whose id is less than the given one.
+func (s *Snapshot) MachinesFrom(id string) iter.Seq[*provisionrv1.Machine] {
+	return func(yield func(*provisionrv1.Machine) bool) {
+		rows := s.tree(TableMachines, idIndex).share()
+		rows.AscendGreaterOrEqual(entry{key: id}, func(e entry) bool { return yield(e.row.(*provisionrv1.Machine)) })
+	}
+}
+
 // MachinesOf yields the machines of a pool by slot index, gone ones included.
 func (s *Snapshot) MachinesOf(pool string) iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, "pool", key(pool))

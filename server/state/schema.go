@@ -54,10 +54,11 @@ type NameOwner struct {
 	Owner string
 }
 
-// meta holds the version, a counter and the history, which commit and abort with the tables.
+// meta holds the version, a counter, the recent writes and the history, which commit and abort with the tables.
 type meta struct {
 	version  *provisionrv1.Version
 	machines int
+	writes   *writes
 	history
 }
 

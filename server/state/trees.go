@@ -141,6 +141,9 @@ type undo struct {
 
 // write replaces the row with a primary key in all indexes of a table. A nil row deletes it.
 func (tx *Tx) write(t Table, id string, row any) {
+	if t&undiffed == 0 {
+		tx.meta.writes = tx.meta.writes.with(Write{t, id})
+	}
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
 	for _, i := range indexes[1:] {

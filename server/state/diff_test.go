@@ -1,0 +1,53 @@
+package state
+
+import (
+	"slices"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func putUsers(t *testing.T, s *Store, names ...string) *Snapshot {
+	t.Helper()
+	tx := s.Begin()
+	for _, name := range names {
+		tx.Put(&provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: name}})
+	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	s.Publish()
+	return s.Read()
+}
+
+func TestDiff(t *testing.T) {
+	s := New()
+	first := putUsers(t, s, "a")
+	forked := putUsers(t, s.Fork(), "f")
+	tx := s.Begin()
+	tx.Put(&provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: "aborted"}})
+	tx.Abort()
+	second := putUsers(t, s, "b", "c", "b")
+	for name, tt := range map[string]struct {
+		other *Snapshot
+		want  []string
+		known bool
+	}{
+		"itself":        {second, nil, true},
+		"an older one":  {first, []string{"b", "c"}, true},
+		"a newer one":   {putUsers(t, s, "d"), []string{"d"}, true},
+		"a fork":        {forked, []string{"b", "c", "f"}, true},
+		"another store": {putUsers(t, New(), "a", "b", "c", "b"), nil, false},
+		"an empty one":  {New().Read(), nil, false},
+		"too far away":  {putUsers(t, s, slices.Repeat([]string{"e"}, maxWrites)...), nil, false},
+	} {
+		rows, known := second.Diff(tt.other.Mark())
+		var got []string
+		for _, w := range rows {
+			got = append(got, w.Name())
+		}
+		if slices.Sort(got); known != tt.known || !slices.Equal(got, tt.want) {
+			t.Errorf("%s: got %v, %t, want %v, %t", name, got, known, tt.want, tt.known)
+		}
+	}
+}
