@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Compiler compiles desired states. It caches shared components, across snapshots while they stay valid. The zero value is ready, and it is
-// safe for concurrent use.
+// Compiler compiles desired states. It keeps at most one for each machine, and the components that they share, until a write changes their
+// inputs. The zero value is ready, and it is safe for concurrent use.
 type Compiler struct {
 	// Programs holds the SHA-256 of this member's helper binaries by NAME/GOARCH, such as wireguard/amd64. Set it before the first use.
 	Programs map[string][]byte
@@ -23,7 +23,7 @@ type Compiler struct {
 func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.view == nil || c.view.s != s {
+	if c.view == nil || c.view.s != s && !c.view.advance(s, c.Changes(c.view.s, s)) {
 		c.view = newView(s, c.view)
 		c.view.programs, c.view.newest = c.Programs, c.Newest
 	}
@@ -46,7 +46,7 @@ func (c *Compiler) Preview(s *state.Snapshot, machineID string) (*agentv1.Previe
 		return nil, err
 	}
 	preview := &agentv1.Preview{Desired: compiled.Desired}
-	for _, p := range compiled.parts {
+	for _, p := range compiled.parts() {
 		preview.Components = append(preview.Components, &agentv1.Component{Hash: p.ref.Hash, Body: p.body})
 	}
 	return preview, nil

@@ -6,4 +6,6 @@
 // The hash of a desired state depends only on the snapshot and the machine id, so all members agree on whether a machine has
 // converged. It leaves out what requires no work of the machine: which peers are ready, their secondary addresses, and the
 // helper programs of this build. Secrets appear by name and revision, never by value.
+//
+// What is compiled is kept from one snapshot to the next, so [Compiler.Changes] must know every row that compiling reads.
 package desired

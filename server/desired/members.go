@@ -20,48 +20,78 @@ const chunkSize = 256
 // report and be evaluated again.
 const readyPrefix = "ready/"
 
+// chunkKey identifies a chunk.
+type chunkKey struct {
+	pool   string
+	number uint32
+}
+
+func chunkOf(pool string, index uint32) chunkKey { return chunkKey{pool, (index - 1) / chunkSize} }
+
+// membership holds the encoded chunks of a pool that are valid. all joins them, and is nil while one is missing.
+type membership struct {
+	chunks map[chunkKey][]part
+	all    []part
+}
+
 // chunks returns a pool's encoded membership and readiness. Empty slots are included, because templates depend only on the names.
 func (v *view) chunks(pool string) ([]part, error) {
-	if known, ok := v.members[pool]; ok {
-		return known, nil
+	known := v.members[pool]
+	if known == nil {
+		known = &membership{chunks: map[chunkKey][]part{}}
 	}
-	var parts []part
-	chunk, ready, number := &agentv1.MemberChunk{Pool: pool}, &agentv1.MemberChunk{Pool: pool}, uint32(0)
-	flush := func() error {
-		place := pool + "/" + strconv.FormatUint(uint64(number), 10)
-		for prefix, c := range map[string]*agentv1.MemberChunk{"members/": chunk, readyPrefix: ready} {
-			if len(c.Members) == 0 {
-				continue
-			}
-			p, err := encodeChunk(prefix+place, c)
-			if err != nil {
-				return err
-			}
-			parts = append(parts, p)
-			c.Members = nil
-		}
-		return nil
+	if known.all != nil {
+		return known.all, nil
 	}
-	of := v.s.Pool(pool)
+	missing := map[chunkKey][]*provisionrv1.Slot{}
 	for slot := range v.s.SlotsOf(pool) {
-		if n := (slot.GetIndex() - 1) / chunkSize; n != number {
-			if err := flush(); err != nil {
-				return nil, err
-			}
-			number = n
+		if key := chunkOf(pool, slot.GetIndex()); known.chunks[key] == nil {
+			missing[key] = append(missing[key], slot)
 		}
+	}
+	for key, slots := range missing {
+		parts, err := v.chunk(key, slots)
+		if err != nil {
+			return nil, err
+		}
+		known.chunks[key], v.members[pool] = parts, known
+	}
+	for _, parts := range known.chunks {
+		known.all = append(known.all, parts...)
+	}
+	return known.all, nil
+}
+
+// chunk encodes the membership of a chunk's slots, and their readiness if any is ready.
+func (v *view) chunk(key chunkKey, slots []*provisionrv1.Slot) ([]part, error) {
+	members, ready := &agentv1.MemberChunk{Pool: key.pool}, &agentv1.MemberChunk{Pool: key.pool}
+	pool, tellsLeaving := v.s.Pool(key.pool), v.s.FeatureLevel() >= state.LevelProven
+	for _, slot := range slots {
 		m := v.s.Machine(slot.GetHolder())
-		member := v.member(slot, m)
-		member.Leaving = !state.IsMember(of, slot.GetIndex()) && v.s.FeatureLevel() >= state.LevelProven
-		chunk.Members = append(chunk.Members, member)
+		member := memberOf(v.s, m)
+		member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
+		member.Index, member.MachineId = slot.GetIndex(), slot.GetHolder()
+		member.Leaving = tellsLeaving && !state.IsMember(pool, slot.GetIndex())
+		// In a mesh, the vpn component carries the address.
+		if member.VpnAddress != "" && v.vpnNodes(m.GetStatus().GetVpn()).mesh {
+			member.VpnAddress = ""
+		}
+		members.Members = append(members.Members, member)
 		if poolview.Serves(m) {
 			ready.Members = append(ready.Members, &agentv1.Member{Index: slot.GetIndex()})
 		}
 	}
-	if err := flush(); err != nil {
-		return nil, err
+	var parts []part
+	for prefix, c := range map[string]*agentv1.MemberChunk{"members/": members, readyPrefix: ready} {
+		if len(c.Members) == 0 {
+			continue
+		}
+		p, err := encodeChunk(prefix+key.pool+"/"+strconv.FormatUint(uint64(key.number), 10), c)
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, p)
 	}
-	v.members[pool] = parts
 	return parts, nil
 }
 
@@ -85,18 +115,16 @@ func encodeChunk(name string, c *agentv1.MemberChunk) (part, error) {
 	return whole, err
 }
 
-func (v *view) member(slot *provisionrv1.Slot, m *provisionrv1.Machine) *agentv1.Member {
-	out := &agentv1.Member{
-		Name: slot.GetMetadata().GetName(), Fqdn: slot.GetFqdn(), Index: slot.GetIndex(), MachineId: slot.GetHolder(),
-	}
-	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 {
+// memberOf returns the fields of a member that come from the slot's holder, which may be nil.
+func memberOf(s *state.Snapshot, m *provisionrv1.Machine) *agentv1.Member {
+	out := &agentv1.Member{}
+	if addrs := dnszone.Addresses(s, m); len(addrs) > 0 {
 		out.Address = addrs[0].String()
 		for _, addr := range addrs[1:] {
 			out.FurtherAddresses = append(out.FurtherAddresses, addr.String())
 		}
 	}
-	// In a mesh, the vpn component carries the address.
-	if vpn := m.GetStatus().GetVpn(); vpn != "" && m.GetStatus().GetFacts().GetVpnPublicKey() != "" && !v.vpnNodes(vpn).mesh {
+	if m.GetStatus().GetVpn() != "" && m.GetStatus().GetFacts().GetVpnPublicKey() != "" {
 		out.VpnAddress = m.GetStatus().GetVpnAddress()
 	}
 	return out

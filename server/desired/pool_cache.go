@@ -17,10 +17,11 @@ import (
 
 // poolKey identifies the inputs of a pool component, excluding the objects it refers to.
 type poolKey struct {
-	uid, name       string
-	generation      uint64
-	network         string
-	networkRevision uint64
+	name       string
+	generation uint64
+	// spec never changes. The generation alone would not do, because the forks that previews come from reuse its number.
+	spec *provisionrv1.PoolSpec
+	cidr string
 }
 
 // cachedPool is an encoded pool component, with the pools whose membership it needs.
@@ -34,16 +35,17 @@ type cachedPool struct {
 	context string
 	// level is [State.Level].
 	level uint32
+	// common is valid for one epoch of a view.
+	common *common
 }
 
 // references are a pool component's dependencies other than its pool and network.
 type references struct{ secrets, roles []string }
 
 func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error) {
-	network := v.s.Network(networkName)
 	key := poolKey{
-		uid: p.GetMetadata().GetUid(), name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(),
-		network: networkName, networkRevision: network.GetMetadata().GetGeneration(),
+		name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(), spec: p.GetSpec(),
+		cidr: v.s.Network(networkName).GetSpec().GetCidr(),
 	}
 	if known, ok := v.pools[key]; ok {
 		return known, nil
@@ -56,7 +58,7 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error
 	secrets := v.secretRefs(p, refers.secrets)
 	context := v.context(secrets, refers.roles)
 	if !ok || known.context != context {
-		component, err := poolComponent(p, network.GetSpec().GetCidr(), v.poolsOf)
+		component, err := poolComponent(p, key.cidr, v.poolsOf)
 		if err != nil {
 			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
@@ -66,6 +68,10 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error
 		if known.part, err = encode("pool", component); err != nil {
 			return cachedPool{}, err
 		}
+	}
+	var err error
+	if known.common, err = v.common(p, known); err != nil {
+		return cachedPool{}, err
 	}
 	v.pools[key] = known
 	return known, nil

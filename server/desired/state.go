@@ -19,8 +19,10 @@ type State struct {
 	// differ between builds, whose members must agree on whether a machine has converged.
 	Desired *agentv1.Desired
 	// Level is the feature level that an agent needs to understand this state. One of a lower level must not get it.
-	Level uint32
-	parts []part
+	Level  uint32
+	own    part
+	common *common
+	hash   string
 	// revision hashes all components, also those that Desired.Hash leaves out.
 	revision [sha256.Size]byte
 }
@@ -34,11 +36,17 @@ type part struct {
 }
 
 // Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
-func (c *State) Hash() string { return hex.EncodeToString(c.Desired.Hash) }
+func (c *State) Hash() string { return c.hash }
+
+// parts returns all components in order of name.
+func (c *State) parts() []part { return append([]part{c.own}, c.common.parts...) }
 
 // Body returns the body of the component with the hash.
 func (c *State) Body(hash []byte) ([]byte, bool) {
-	for _, p := range c.parts {
+	if string(c.own.ref.Hash) == string(hash) {
+		return c.own.body, true
+	}
+	for _, p := range c.common.parts {
 		if string(p.ref.Hash) == string(hash) {
 			return p.body, true
 		}
@@ -49,7 +57,7 @@ func (c *State) Body(hash []byte) ([]byte, bool) {
 // Secrets returns the revisions of the secrets that the pool component refers to, by name.
 func (c *State) Secrets() (map[string]uint64, error) {
 	var pool agentv1.PoolComponent
-	for _, p := range c.parts {
+	for _, p := range c.common.parts {
 		if p.ref.Name == "pool" {
 			if err := proto.Unmarshal(p.body, &pool); err != nil {
 				return nil, errs.New(errs.Internal, "cannot read a component that was just compiled: %w", err)
@@ -69,30 +77,53 @@ func (c *State) Equal(other *State) bool {
 		proto.Equal(c.Desired.GetHold(), other.Desired.GetHold())
 }
 
-// assemble hashes components: each name, a zero octet and the component's hash, in order of name. Readiness is left out of
-// the hash of the desired state.
-func assemble(parts []part, generation uint64) *State {
+// common holds the components that the machines of a pool share, in order of name. It is immutable.
+type common struct {
+	parts []part
+	// wanted is their input to the hash of a desired state. revision hashes all of them.
+	wanted   []byte
+	revision [sha256.Size]byte
+}
+
+func newCommon(parts []part) *common {
 	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.ref.Name, b.ref.Name) })
-	d := &agentv1.Desired{PoolGeneration: generation}
-	wanted, all := sha256.New(), sha256.New()
+	c := &common{parts: parts}
+	var all []byte
 	for _, p := range parts {
-		name := append([]byte(p.ref.Name), 0)
-		all.Write(name)
-		all.Write(p.ref.Hash)
-		if !strings.HasPrefix(p.ref.Name, readyPrefix) {
-			convergeHash := p.convergeHash
-			if convergeHash == nil {
-				convergeHash = p.ref.Hash
-			}
-			wanted.Write(name)
-			wanted.Write(convergeHash)
-		}
+		all, c.wanted = appendHash(all, p.ref.Name, p.ref.Hash), p.appendWanted(c.wanted)
+	}
+	c.revision = sha256.Sum256(all)
+	return c
+}
+
+// appendWanted appends a component's input to the hash of a desired state. Readiness has none.
+func (p part) appendWanted(to []byte) []byte {
+	switch {
+	case strings.HasPrefix(p.ref.Name, readyPrefix):
+		return to
+	case p.convergeHash != nil:
+		return appendHash(to, p.ref.Name, p.convergeHash)
+	}
+	return appendHash(to, p.ref.Name, p.ref.Hash)
+}
+
+func appendHash(to []byte, name string, hash []byte) []byte {
+	return append(append(append(to, name...), 0), hash...)
+}
+
+// assemble hashes components: each name, a zero octet and the component's hash, in order of name. The name of the machine's own
+// sorts before all others.
+func assemble(own part, shared *common, generation uint64) *State {
+	wanted := sha256.New()
+	wanted.Write(own.appendWanted(nil))
+	wanted.Write(shared.wanted)
+	d := &agentv1.Desired{PoolGeneration: generation, Hash: wanted.Sum(nil)}
+	d.Components = append(make([]*agentv1.ComponentRef, 0, 1+len(shared.parts)), own.ref)
+	for _, p := range shared.parts {
 		d.Components = append(d.Components, p.ref)
 	}
-	d.Hash = wanted.Sum(nil)
-	c := &State{Desired: d, parts: parts}
-	all.Sum(c.revision[:0])
-	return c
+	revision := sha256.Sum256(slices.Concat(own.ref.Hash, shared.revision[:]))
+	return &State{Desired: d, own: own, common: shared, hash: hex.EncodeToString(d.Hash), revision: revision}
 }
 
 func encode(name string, m proto.Message) (part, error) {

@@ -11,16 +11,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// view compiles machines of one snapshot and remembers what they share.
+// view compiles machines of one snapshot at a time, and remembers the results and what they share.
 type view struct {
 	s        *state.Snapshot
 	programs map[string][]byte
 	// newest is [Compiler.Newest].
 	newest bool
-	// pools caches encoded pool components. before is the previous view's cache, whose unchanged entries are reused.
+	// states are the compiled machines. epoch counts the changes of shared inputs; a state of an earlier one must be checked.
+	states map[string]checkedState
+	epoch  uint64
+	// pools caches what the machines of a pool share. before is the previous epoch's cache, whose unchanged components are reused.
 	pools, before map[poolKey]cachedPool
 	// members are the encoded chunks of each pool, vpns the encoded nodes that each generation of a pool sees.
-	members map[string][]part
+	members map[string]*membership
 	vpns    map[string]part
 	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.
 	nodes map[string]*vpnNodes
@@ -35,16 +38,47 @@ type view struct {
 	serviceRoots []byte
 }
 
+type checkedState struct {
+	*State
+	epoch uint64
+}
+
 // newView returns a view that reuses the cache of the previous one, which may be nil.
 func newView(s *state.Snapshot, before *view) *view {
 	v := &view{
-		s: s, pools: map[poolKey]cachedPool{}, members: map[string][]part{}, vpns: map[string]part{}, nodes: map[string]*vpnNodes{},
+		s: s, states: map[string]checkedState{}, pools: map[poolKey]cachedPool{},
+		members: map[string]*membership{}, vpns: map[string]part{}, nodes: map[string]*vpnNodes{},
 		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
 	}
 	if before != nil {
-		v.before, before.before = before.pools, nil
+		v.before = before.pools
 	}
 	return v
+}
+
+// advance moves the view to another snapshot and forgets what has changed. It reports false if a new view is needed.
+func (v *view) advance(s *state.Snapshot, c Changes) bool {
+	if c.all {
+		return false
+	}
+	v.s = s
+	for id := range c.Machines {
+		delete(v.states, id)
+	}
+	for pool := range c.pools {
+		delete(v.members, pool)
+	}
+	for key := range c.chunks {
+		if m := v.members[key.pool]; m != nil {
+			m.all = nil
+			delete(m.chunks, key)
+		}
+	}
+	if c.Shared {
+		v.epoch++
+		v.before, v.pools, v.vpns, v.roles = v.pools, map[poolKey]cachedPool{}, map[string]part{}, nil
+	}
+	return true
 }
 
 // poolOf returns a machine's pool at the generation to compile, or nil.
@@ -56,6 +90,10 @@ func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 }
 
 func (v *view) compile(machineID string) (*State, error) {
+	known, ok := v.states[machineID]
+	if ok && known.epoch == v.epoch {
+		return known.State, nil
+	}
 	m := v.s.Machine(machineID)
 	if m == nil {
 		return nil, errs.New(errs.NotFound, "cannot compile the desired state of machine %q: it does not exist", machineID)
@@ -68,12 +106,25 @@ func (v *view) compile(machineID string) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, err := v.own(m, pool, shared.zoned)
-	if err != nil {
-		return nil, err
+	c := known.State
+	if !ok || c.common.revision != shared.common.revision {
+		var own part
+		if ok {
+			own = c.own
+		} else if own, err = v.own(m, pool, shared.zoned); err != nil {
+			return nil, err
+		}
+		c = assemble(own, shared.common, pool.GetMetadata().GetGeneration())
+		c.Desired.Wait, c.Desired.Hold, c.Level = v.waits(m), v.hold(m), shared.level
 	}
-	parts := []part{own, shared.part}
-	for _, name := range shared.members {
+	v.states[machineID] = checkedState{c, v.epoch}
+	return c, nil
+}
+
+// common joins a pool's component with the membership and the VPN nodes that its machines need.
+func (v *view) common(pool *provisionrv1.Pool, c cachedPool) (*common, error) {
+	parts := []part{c.part}
+	for _, name := range c.members {
 		chunks, err := v.chunks(name)
 		if err != nil {
 			return nil, err
@@ -87,9 +138,7 @@ func (v *view) compile(machineID string) (*State, error) {
 		}
 		parts = append(parts, nodes)
 	}
-	c := assemble(parts, pool.GetMetadata().GetGeneration())
-	c.Desired.Wait, c.Desired.Hold, c.Level = v.waits(m), v.hold(m), shared.level
-	return c, nil
+	return newCommon(parts), nil
 }
 
 // waits reports whether a machine must wait for a turn before it interrupts a service.

@@ -98,29 +98,14 @@ func (v *view) vpnNodes(name string) *vpnNodes {
 // gather lists the nodes of a VPN that have a key and an address.
 func (v *view) gather(name string) *vpnNodes {
 	all := &vpnNodes{vpn: v.s.Vpn(name)}
-	port := strconv.FormatUint(uint64(cmp.Or(all.vpn.GetSpec().GetPort(), state.DefaultVpnPort)), 10)
-	var machines []*provisionrv1.Machine
-	for m := range v.s.VpnMachines(name) {
-		status := m.GetStatus()
-		// The key of a quarantined machine may be compromised.
-		if status.GetPhase() != provisionrv1.Phase_PHASE_GONE && status.GetQuarantined() == "" && status.GetFacts().GetVpnPublicKey() != "" &&
-			v.vpnOf(m).GetName() == name {
-			machines = append(machines, m)
-		}
-	}
-	slices.SortFunc(machines, func(a, b *provisionrv1.Machine) int {
+	machines := slices.SortedFunc(v.s.VpnMachines(name), func(a, b *provisionrv1.Machine) int {
 		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
 			cmp.Compare(a.GetMetadata().GetName(), b.GetMetadata().GetName()))
 	})
 	for _, m := range machines {
-		p := v.vpnOf(m)
-		node := &agentv1.VpnNode{
-			Name: m.GetSpec().GetSlot(), MachineId: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(),
-			PublicKey: m.GetStatus().GetFacts().GetVpnPublicKey(), Address: m.GetStatus().GetVpnAddress(),
-			Gateway: p.GetGateway(), Relay: p.GetRelay() && !p.GetBehindNat(), BehindNat: p.GetBehindNat(),
-		}
-		if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 && !node.BehindNat {
-			node.Endpoint = net.JoinHostPort(addrs[0].String(), port)
+		node := v.vpnNode(m)
+		if node == nil {
+			continue
 		}
 		if node.Relay {
 			all.relays = append(all.relays, node.MachineId)
@@ -131,13 +116,36 @@ func (v *view) gather(name string) *vpnNodes {
 		all.nodes = append(all.nodes, node)
 	}
 	all.relays, all.gateways = v.reliable(all.relays), v.reliable(all.gateways)
-	all.mesh = len(machines) <= int(cmp.Or(all.vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)) || len(all.relays) == 0
+	all.mesh = len(all.nodes) <= int(cmp.Or(all.vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)) || len(all.relays) == 0
 	for p := range v.s.VpnPeersOf(name) {
 		all.nodes = append(all.nodes, &agentv1.VpnNode{
 			Name: p.GetMetadata().GetName(), PublicKey: p.GetSpec().GetPublicKey(), Address: p.GetAddress(), Routes: p.GetSpec().GetRoutes(), BehindNat: true,
 		})
 	}
 	return all
+}
+
+// vpnNode returns a machine as a node of its VPN, or nil if it is none.
+func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
+	status := m.GetStatus()
+	if status.GetVpnAddress() == "" || status.GetFacts().GetVpnPublicKey() == "" {
+		return nil
+	}
+	p := v.vpnOf(m)
+	// The key of a quarantined machine may be compromised.
+	if status.GetPhase() == provisionrv1.Phase_PHASE_GONE || status.GetQuarantined() != "" || p.GetName() != status.GetVpn() {
+		return nil
+	}
+	node := &agentv1.VpnNode{
+		Name: m.GetSpec().GetSlot(), MachineId: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(),
+		PublicKey: status.GetFacts().GetVpnPublicKey(), Address: status.GetVpnAddress(),
+		Gateway: p.GetGateway(), Relay: p.GetRelay() && !p.GetBehindNat(), BehindNat: p.GetBehindNat(),
+	}
+	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 && !node.BehindNat {
+		port := cmp.Or(v.s.Vpn(p.GetName()).GetSpec().GetPort(), state.DefaultVpnPort)
+		node.Endpoint = net.JoinHostPort(addrs[0].String(), strconv.FormatUint(uint64(port), 10))
+	}
+	return node
 }
 
 // vpnOf returns a machine's part in its VPN. Below LevelBrakes, all machines of a pool move together.
@@ -152,9 +160,7 @@ func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
 func (v *view) reliable(ids []string) []string {
 	var staying []string
 	for _, id := range ids {
-		switch v.s.Machine(id).GetStatus().GetPhase() {
-		case provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_FAILED:
-		default:
+		if stays(v.s.Machine(id)) {
 			staying = append(staying, id)
 		}
 	}
@@ -162,6 +168,16 @@ func (v *view) reliable(ids []string) []string {
 		return ids
 	}
 	return staying
+}
+
+// stays reports whether a machine is neither on its way out nor lost.
+func stays(m *provisionrv1.Machine) bool {
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING,
+		provisionrv1.Phase_PHASE_FAILED:
+		return false
+	}
+	return true
 }
 
 // seenBy returns the nodes with the relays and routes for one viewer. Both ends of a pair get the same relay. All viewers except gateways

@@ -1,0 +1,129 @@
+package desired
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Changes says whose desired state may differ between two snapshots.
+type Changes struct {
+	// Machines holds the ids of those whose own inputs were written, deleted ones included.
+	Machines map[string]bool
+	// Shared is set if other machines may be affected too.
+	Shared bool
+
+	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these pools and chunks.
+	all    bool
+	pools  map[string]bool
+	chunks map[chunkKey]bool
+}
+
+// Changes compares two snapshots, at a cost that grows with what was written between them.
+func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
+	d := comparison{
+		was: &view{s: before, newest: c.Newest}, is: &view{s: after, newest: c.Newest},
+		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, chunks: map[chunkKey]bool{}},
+	}
+	writes, known := after.Diff(before.Mark())
+	d.all = !known
+	var tables state.Table
+	for _, w := range writes {
+		if d.all {
+			break
+		}
+		tables |= w.Table
+		d.write(w)
+	}
+	if tables&(state.TableZones|state.TableClaims) != 0 && !d.all {
+		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
+	}
+	d.Shared = d.all || len(d.pools) > 0 || len(d.chunks) > 0 || tables&state.TableSecrets != 0
+	return d.Changes
+}
+
+// comparison gathers Changes.
+type comparison struct {
+	was, is *view
+	Changes
+}
+
+func (d *comparison) write(w state.Write) {
+	before, after := d.was.s, d.is.s
+	switch w.Table {
+	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys, state.TableWorkflows:
+		// No desired state reads them.
+	case state.TableZones, state.TableSecrets:
+		// The caller considers them once for all rows.
+	case state.TableCluster:
+		// The record is also written with each change of DNS.
+		d.all = d.all || before.FeatureLevel() != after.FeatureLevel() || before.Paused(nil) != after.Paused(nil)
+	default:
+		d.row(w.Row(before))
+		d.row(w.Row(after))
+	}
+}
+
+// row notes what depends on one version of a row.
+func (d *comparison) row(row any) {
+	switch row := row.(type) {
+	case nil:
+	case *provisionrv1.Machine:
+		d.machine(row.GetMetadata().GetName())
+	case *provisionrv1.AddressClaim:
+		if id := row.GetMachine(); id != "" {
+			d.machine(id)
+		}
+	case *provisionrv1.Slot:
+		d.chunks[chunkOf(row.GetPool(), row.GetIndex())] = true
+	case *provisionrv1.Pool, *provisionrv1.Revision:
+		d.pool(state.PoolOf(row))
+	case *provisionrv1.WorkflowRun:
+		for _, part := range state.CurrentStep(row).GetMachines() {
+			// A run holds only machines that have a turn.
+			if id := part.GetId(); d.is.s.Machine(id).GetStatus().GetTurn() != nil {
+				d.machine(id)
+			}
+		}
+	default:
+		d.all = true
+	}
+}
+
+func (d *comparison) pool(name string) {
+	if d.pools[name] {
+		return
+	}
+	d.pools[name] = true
+	for m := range d.is.s.MachinesOf(name) {
+		d.machine(m.GetMetadata().GetName())
+	}
+}
+
+// machine notes a machine, and the components in which others see it if they would show it differently.
+func (d *comparison) machine(id string) {
+	if d.Machines[id] {
+		return
+	}
+	d.Machines[id] = true
+	was, is := d.was.s.Machine(id), d.is.s.Machine(id)
+	node := d.is.vpnNode(is)
+	chosen := node.GetRelay() || node.GetGateway()
+	sameVpn := was.GetStatus().GetVpn() == is.GetStatus().GetVpn()
+	if !proto.Equal(d.was.vpnNode(was), node) || node != nil && !sameVpn || chosen && stays(was) != stays(is) {
+		d.all = true
+	}
+	if sameVpn && poolview.Serves(was) == poolview.Serves(is) && proto.Equal(memberOf(d.was.s, was), memberOf(d.is.s, is)) {
+		return
+	}
+	for _, m := range []*provisionrv1.Machine{was, is} {
+		if m != nil {
+			d.chunks[chunkOf(m.GetSpec().GetPool(), m.GetSpec().GetIndex())] = true
+		}
+	}
+}
