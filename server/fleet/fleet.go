@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 type Local interface {
 	// Sessions returns their machine ids and a number that changes with them.
 	Sessions() (revision uint64, machineIDs []string)
+	IsConnected(machineID string) bool
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	Verify(ctx context.Context, machineID string) error
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
@@ -50,11 +50,15 @@ type Fleet struct {
 	changed chan struct{}
 }
 
+// view is another member's last answer.
 type view struct {
 	revision uint64
-	machines []string
+	machines map[string]bool
 	at       time.Time
 }
+
+// valid reports whether an answer is recent enough to be believed.
+func (f *Fleet) valid(v view) bool { return time.Since(v.at) <= 5*f.config.Interval }
 
 // New returns a Fleet. Its view is incomplete until Run has polled every member.
 func New(c Config) (*Fleet, error) {
@@ -71,9 +75,9 @@ func New(c Config) (*Fleet, error) {
 func (f *Fleet) Run(ctx context.Context) error {
 	tick := time.NewTicker(f.config.Interval)
 	defer tick.Stop()
+	local := f.config.Local.Changed()
+	f.localChanged()
 	for {
-		local := f.config.Local.Changed()
-		f.set(f.config.Self, f.localSessions())
 		f.ask(ctx)
 		// Local changes are passed on at once, between the ticks too.
 		for again := true; again; {
@@ -84,15 +88,21 @@ func (f *Fleet) Run(ctx context.Context) error {
 				again = false
 			case <-local:
 				local = f.config.Local.Changed()
-				f.set(f.config.Self, f.localSessions())
+				f.localChanged()
 			}
 		}
 	}
 }
 
-func (f *Fleet) localSessions() view {
-	revision, machines := f.config.Local.Sessions()
-	return view{revision: revision, machines: machines, at: time.Now()}
+func (f *Fleet) localChanged() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.touch()
+}
+
+func (f *Fleet) touch() {
+	close(f.changed)
+	f.changed = make(chan struct{})
 }
 
 // ask polls all other members concurrently.
@@ -110,7 +120,7 @@ func (f *Fleet) ask(ctx context.Context) {
 	all.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.members, func(name string, _ view) bool { return name != f.config.Self && !current[name] })
+	maps.DeleteFunc(f.members, func(name string, _ view) bool { return !current[name] })
 }
 
 func (f *Fleet) askMember(ctx context.Context, name string) {
@@ -130,7 +140,15 @@ func (f *Fleet) askMember(ctx context.Context, name string) {
 		f.set(name, view{revision: known.revision, machines: known.machines, at: asked})
 		return
 	}
-	f.set(name, view{revision: answer.GetRevision(), machines: answer.GetMachines(), at: asked})
+	f.set(name, view{revision: answer.GetRevision(), machines: setOf(answer.GetMachines()), at: asked})
+}
+
+func setOf(ids []string) map[string]bool {
+	set := make(map[string]bool, len(ids))
+	for _, id := range ids {
+		set[id] = true
+	}
+	return set
 }
 
 func (f *Fleet) set(name string, s view) {
@@ -139,30 +157,31 @@ func (f *Fleet) set(name string, s view) {
 	before, known := f.members[name]
 	f.members[name] = s
 	if !known || before.revision != s.revision {
-		close(f.changed)
-		f.changed = make(chan struct{})
+		f.touch()
 	}
 }
 
 // Connected returns the connected machines. Complete is false if some member's answer is missing or too old.
 func (f *Fleet) Connected() (machines map[string]bool, complete bool) {
-	machines, complete = map[string]bool{}, true
+	_, local := f.config.Local.Sessions()
+	machines, complete = setOf(local), true
 	for _, name := range f.config.Members() {
 		f.mu.Lock()
-		s, known := f.members[name]
+		s := f.members[name]
 		f.mu.Unlock()
-		if name == f.config.Self {
-			s, known = f.localSessions(), true
-		}
-		if !known || time.Since(s.at) > 5*f.config.Interval {
+		if f.valid(s) {
+			maps.Copy(machines, s.machines)
+		} else if name != f.config.Self {
 			complete = false
-			continue
-		}
-		for _, id := range s.machines {
-			machines[id] = true
 		}
 	}
 	return machines, complete
+}
+
+// IsConnected is [Fleet.Connected] for one machine.
+func (f *Fleet) IsConnected(machineID string) bool {
+	holder, err := f.holder(machineID)
+	return err == nil && (holder == f.config.Self || !f.silent(holder))
 }
 
 // Changed is closed at the next change.
@@ -174,7 +193,7 @@ func (f *Fleet) Changed() <-chan struct{} {
 
 // holder returns the member that has the machine's session.
 func (f *Fleet) holder(machineID string) (string, error) {
-	if slices.Contains(f.localSessions().machines, machineID) {
+	if f.config.Local.IsConnected(machineID) {
 		return f.config.Self, nil
 	}
 	f.mu.Lock()
@@ -182,7 +201,7 @@ func (f *Fleet) holder(machineID string) (string, error) {
 	// The last answer of a member that is down still lists the agents that have left it since.
 	newest := ""
 	for name, s := range f.members {
-		if name != f.config.Self && s.at.After(f.members[newest].at) && slices.Contains(s.machines, machineID) {
+		if s.machines[machineID] && s.at.After(f.members[newest].at) {
 			newest = name
 		}
 	}

@@ -42,6 +42,11 @@ func (l local) Sessions() (uint64, []string) {
 	return l.revision, l.machines
 }
 
+func (l local) IsConnected(id string) bool {
+	_, machines := l.Sessions()
+	return slices.Contains(machines, id)
+}
+
 func (l local) Changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,18 +5,34 @@ import (
 	"time"
 )
 
+// noSessions panics if it is asked for the list of all sessions.
 type noSessions struct{ Local }
 
-func (noSessions) Sessions() (uint64, []string) { return 0, nil }
+func (noSessions) IsConnected(string) bool { return false }
 
 func TestAgentIsFoundAfterItLeftASilentServer(t *testing.T) {
 	f := &Fleet{config: Config{Self: "s1", Local: noSessions{}}, members: map[string]view{
-		"s2": {machines: []string{"m"}, at: time.Unix(1, 0)},
-		"s3": {machines: []string{"m"}, at: time.Unix(60, 0)},
+		"s2": {machines: setOf([]string{"m"}), at: time.Unix(1, 0)},
+		"s3": {machines: setOf([]string{"m"}), at: time.Unix(60, 0)},
 	}}
 	for range 100 {
 		if holder, err := f.holder("m"); holder != "s3" {
 			t.Fatalf("the holder is %q, %v", holder, err)
+		}
+	}
+}
+
+func TestFindingAnAgentIsALookUp(t *testing.T) {
+	f := &Fleet{config: Config{Self: "s1", Local: noSessions{}, Interval: time.Hour}, members: map[string]view{
+		"s2": {machines: setOf([]string{"there"}), at: time.Now()},
+		"s3": {machines: setOf([]string{"at a silent server"}), at: time.Unix(1, 0)},
+	}}
+	if n := testing.AllocsPerRun(10, func() { f.HasSession("there") }); n != 0 {
+		t.Errorf("%v allocations, want none", n)
+	}
+	for id, want := range map[string]bool{"there": true, "at a silent server": false, "nowhere": false} {
+		if got := f.IsConnected(id); got != want {
+			t.Errorf("%s is connected: %t, want %t", id, got, want)
 		}
 	}
 }

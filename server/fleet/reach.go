@@ -142,5 +142,5 @@ func (f *Fleet) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1
 func (f *Fleet) silent(member string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return time.Since(f.members[member].at) > 5*f.config.Interval
+	return !f.valid(f.members[member])
 }

@@ -139,8 +139,7 @@ func greeting(from io.Reader) (string, error) {
 func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, probe *agentv1.Probe) []*agentv1.Reach {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	connected, _ := h.cfg.Peers().Connected()
-	peers := peersOf(snapshot, m, connected)
+	peers := peersOf(snapshot, m, h.cfg.Peers().IsConnected)
 	attempts := make([][]*agentv1.Reach, len(peers))
 	var all sync.WaitGroup
 	for i, peer := range peers {
@@ -168,25 +167,25 @@ func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionr
 }
 
 // peersOf selects connected machines to probe m: the next ones in its pool by index, then others in its network.
-func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected map[string]bool) []*provisionrv1.Machine {
-	if len(connected) == 0 {
-		return nil
-	}
+func peersOf(s *state.Snapshot, m *provisionrv1.Machine, connected func(machineID string) bool) []*provisionrv1.Machine {
 	id, pool, network := m.GetMetadata().GetName(), m.GetSpec().GetPool(), m.GetSpec().GetNetwork()
 	var next, before, others []*provisionrv1.Machine
 	for other := range s.MachinesOf(pool) {
-		switch name := other.GetMetadata().GetName(); {
-		case name == id || !connected[name]:
-		case other.GetSpec().GetIndex() > m.GetSpec().GetIndex():
-			next = append(next, other)
-		default:
-			before = append(before, other)
+		group := &before
+		if other.GetSpec().GetIndex() > m.GetSpec().GetIndex() {
+			group = &next
+		}
+		if name := other.GetMetadata().GetName(); len(*group) < maxPeers && name != id && connected(name) {
+			*group = append(*group, other)
+		}
+		if len(next) == maxPeers {
+			break
 		}
 	}
 	peers := append(next, before...)
 	if len(peers) < maxPeers {
 		for other := range s.Machines() {
-			if connected[other.GetMetadata().GetName()] && other.GetSpec().GetPool() != pool && other.GetSpec().GetNetwork() == network {
+			if other.GetSpec().GetPool() != pool && other.GetSpec().GetNetwork() == network && connected(other.GetMetadata().GetName()) {
 				others = append(others, other)
 				if len(peers)+len(others) >= maxPeers {
 					break
@@ -203,16 +202,4 @@ func addressOf(s *state.Snapshot, m *provisionrv1.Machine) string {
 		return addresses[0].String()
 	}
 	return ""
-}
-
-// ownPeers are the machines with a session here.
-type ownPeers struct{ *Hub }
-
-func (o ownPeers) Connected() (map[string]bool, bool) {
-	_, ids := o.Sessions()
-	machines := make(map[string]bool, len(ids))
-	for _, id := range ids {
-		machines[id] = true
-	}
-	return machines, true
 }

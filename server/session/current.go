@@ -2,6 +2,8 @@ package session
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -31,22 +33,48 @@ func (h *Hub) keepCurrent(ctx context.Context) {
 		case <-h.opened:
 		case <-tick.C:
 		}
-		sessions := h.all()
-		if len(sessions) == 0 || h.catchUp(ctx) == nil {
+		waiting, idle := h.waiting()
+		if idle || h.catchUp(ctx) == nil {
 			lastGood = time.Now()
-			for _, s := range sessions {
-				if !s.current.Swap(true) {
-					wake(h.fresh)
-				}
-			}
+			h.release(waiting)
 		} else if time.Since(lastGood) >= cutOffAfter {
 			lastGood = time.Now()
+			sessions := h.all()
 			h.cfg.Logger.Warn("this server cannot keep up with a leader; its agents will try the other servers", "agents", len(sessions))
 			for _, s := range sessions {
 				s.end(errs.New(errs.Unavailable, "server %s cannot keep up with a leader", h.cfg.Member))
 			}
 		}
 	}
+}
+
+// waiting returns the sessions that wait for this server to catch up, and whether it has no sessions at all.
+func (h *Hub) waiting() (sessions []*session, idle bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Keys(h.behind)), len(h.sessions) == 0
+}
+
+// release lets sessions have their first desired state.
+func (h *Hub) release(sessions []*session) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range sessions {
+		if h.behind[s] {
+			delete(h.behind, s)
+			h.caughtUp[s] = true
+			wake(h.fresh)
+		}
+	}
+}
+
+// takeReleased returns the sessions that were released since the last call.
+func (h *Hub) takeReleased() []*session {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	sessions := slices.Collect(maps.Keys(h.caughtUp))
+	h.caughtUp = map[*session]bool{}
+	return sessions
 }
 
 func (h *Hub) catchUp(ctx context.Context) error {

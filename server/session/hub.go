@@ -51,9 +51,9 @@ type Authority interface {
 
 // Peers reaches agents at any member.
 type Peers interface {
-	// Connected returns the machines with a session.
-	Connected() (machines map[string]bool, complete bool)
-	// Ask asks one of them.
+	// IsConnected reports whether a machine has a session.
+	IsConnected(machineID string) bool
+	// Ask asks such a machine.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
@@ -97,7 +97,7 @@ type Config struct {
 	Programs      Programs
 	// Dial opens a TCP connection to a machine, to see whether it can be reached. Default: a net.Dialer's.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// PushInterval is the minimum time between two passes over all sessions after changes of the state. Zero means 100 ms.
+	// PushInterval is the minimum time between two passes over the sessions after changes of the state. Zero means 100 ms.
 	PushInterval time.Duration
 	// ReportInterval is how long reports are gathered before they are committed. Zero means 50 ms.
 	ReportInterval time.Duration
@@ -116,6 +116,10 @@ type Hub struct {
 	displaced map[string]origin
 	revision  uint64
 	changed   chan struct{}
+	// ids caches the keys of sessions for one revision.
+	ids []string
+	// behind are the sessions that wait for this server to catch up, and caughtUp those that then wait for their first desired state.
+	behind, caughtUp map[*session]bool
 
 	// opened is signalled when a session begins.
 	opened chan struct{}
@@ -151,6 +155,7 @@ func New(cfg Config) (*Hub, error) {
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
+		behind: map[*session]bool{}, caughtUp: map[*session]bool{},
 		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
 		confirms: newConcurrencyLimit(maxConfirms), fetches: newConcurrencyLimit(maxFetches),
 		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),
@@ -160,7 +165,7 @@ func New(cfg Config) (*Hub, error) {
 		h.compiler.Programs = h.cfg.Programs.Helpers()
 	}
 	if h.cfg.Peers == nil {
-		h.cfg.Peers = func() Peers { return ownPeers{h} }
+		h.cfg.Peers = func() Peers { return h }
 	}
 	return h, nil
 }

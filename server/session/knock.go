@@ -42,9 +42,8 @@ func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open
 			note(port, err == nil, errors.Is(err, syscall.ECONNREFUSED), false)
 		})
 	}
-	connected, _ := h.cfg.Peers().Connected()
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: address, Ports: ports, ConnectOnly: true}}}
-	for _, peer := range peersOf(snapshot, m, connected) {
+	for _, peer := range peersOf(snapshot, m, h.cfg.Peers().IsConnected) {
 		all.Go(func() {
 			answer, _ := h.cfg.Peers().Ask(ctx, peer.GetMetadata().GetName(), ask) // A peer that does not answer takes no part.
 			for _, r := range answer.GetReached().GetReached() {

@@ -91,13 +91,6 @@ func sameTrust(a, b *agentv1.Trust) bool {
 	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
 }
 
-// started reports whether a desired state was offered.
-func (o *outbox) started() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.offered != nil
-}
-
 // want queues components, by hash.
 func (o *outbox) want(hashes [][]byte) {
 	o.mu.Lock()

@@ -23,11 +23,24 @@ type origin struct {
 
 func (o origin) same(boot, address string) bool { return o.boot == boot && o.address == address }
 
-// Sessions returns the sorted ids of this member's connected machines, and a revision that increases when they change.
+// Sessions returns the ids of this member's connected machines, and a revision that increases when they change. Callers share the list.
 func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.revision, slices.Sorted(maps.Keys(h.sessions))
+	if h.ids == nil {
+		h.ids = slices.Collect(maps.Keys(h.sessions))
+	}
+	return h.revision, h.ids
+}
+
+// IsConnected reports whether a machine has a session with this member.
+func (h *Hub) IsConnected(machineID string) bool { return h.find(machineID) != nil }
+
+// find returns a machine's session, or nil.
+func (h *Hub) find(machineID string) *session {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.sessions[machineID]
 }
 
 // Changed returns a channel that is closed at the next change of the sessions.
@@ -38,24 +51,18 @@ func (h *Hub) Changed() <-chan struct{} {
 }
 
 func (h *Hub) session(machineID string) (*session, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if s, ok := h.sessions[machineID]; ok {
+	if s := h.find(machineID); s != nil {
 		return s, nil
 	}
 	return nil, errs.New(errs.NotFound, "the agent of machine %s is not connected: it has no session with %s", machineID, h.cfg.Member).
 		WithHint("try again if it is changing servers; `provisionr describe machine %s` shows its state", machineID)
 }
 
-// all returns the current sessions, sorted by machine.
+// all returns the current sessions.
 func (h *Hub) all() []*session {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	sessions := make([]*session, 0, len(h.sessions))
-	for _, id := range slices.Sorted(maps.Keys(h.sessions)) {
-		sessions = append(sessions, h.sessions[id])
-	}
-	return sessions
+	return slices.Collect(maps.Values(h.sessions))
 }
 
 // enter makes s the machine's session and ends the previous one. If it detects a clone, neither session is kept.
@@ -76,7 +83,7 @@ func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 		h.displaced[s.machine] = origin{old.boot, old.address, now}
 		old.end(errs.New(errs.Conflict, "a newer session of this machine replaced this one"))
 	}
-	h.sessions[s.machine] = s
+	h.sessions[s.machine], h.behind[s] = s, true
 	h.touch()
 	return false
 }
@@ -85,6 +92,8 @@ func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 func (h *Hub) leave(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	delete(h.behind, s)
+	delete(h.caughtUp, s)
 	if h.sessions[s.machine] == s {
 		delete(h.sessions, s.machine)
 		delete(h.displaced, s.machine)
@@ -94,6 +103,7 @@ func (h *Hub) leave(s *session) {
 
 func (h *Hub) touch() {
 	h.revision++
+	h.ids = nil
 	close(h.changed)
 	h.changed = make(chan struct{})
 }

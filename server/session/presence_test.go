@@ -27,7 +27,9 @@ func TestClone(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			h := &Hub{sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{})}
+			h := &Hub{
+				sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}), behind: map[*session]bool{},
+			}
 			now, clone := time.Unix(1e9, 0), false
 			for _, c := range tt.comes {
 				now = now.Add(c.after)

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,19 +19,20 @@ func (h *Hub) push(ctx context.Context) {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
 	changed := h.watch()
+	p := pusher{Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{}}
 	var due <-chan time.Time // Set to rest.C once something has changed.
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-h.fresh:
-			h.pass(false)
+			p.serveNew()
 		case <-changed:
 			changed, due = nil, rest.C
 		case <-due:
 			changed, due = h.watch(), nil
 			start := time.Now()
-			h.pass(true)
+			p.serveChanged()
 			rest.Reset(max(h.cfg.PushInterval, restFactor*time.Since(start)))
 		}
 	}
@@ -42,16 +44,47 @@ func (h *Hub) watch() <-chan struct{} {
 		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns)
 }
 
-// pass offers the desired state to all sessions, or only to those that have not received one yet.
-func (h *Hub) pass(all bool) {
-	// The snapshot must be taken after the sessions were found current.
-	sessions := slices.DeleteFunc(h.all(), func(s *session) bool { return !s.current.Load() })
-	snapshot := h.cfg.State.Read()
+// pusher remembers what sessions were offered.
+type pusher struct {
+	*Hub
+	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
+	last   *state.Snapshot
+	recent map[string]bool
+}
+
+// serveNew offers their first desired state to the sessions that this server has caught up with.
+func (p *pusher) serveNew() {
+	// The snapshot must be taken after the sessions were released.
+	sessions := p.takeReleased()
+	for _, s := range sessions {
+		s.current, p.recent[s.machine] = true, true
+	}
+	p.offer(p.cfg.State.Read(), sessions)
+}
+
+// serveChanged offers the newest desired state to the sessions for which it may have changed, and returns their number.
+func (p *pusher) serveChanged() int {
+	snapshot := p.cfg.State.Read()
+	var sessions []*session
+	if changes := p.compiler.Changes(p.last, snapshot); changes.Shared {
+		sessions = p.all()
+	} else {
+		// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
+		maps.Copy(changes.Machines, p.recent)
+		for id := range changes.Machines {
+			sessions = append(sessions, p.find(id))
+		}
+	}
+	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
+	p.last, p.recent = snapshot, map[string]bool{}
+	p.offer(snapshot, sessions)
+	return len(sessions)
+}
+
+// offer offers sessions their desired state and trust, and ends those whose machines have lost their standing.
+func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
-		if !all && s.out.started() {
-			continue
-		}
 		m := snapshot.Machine(s.machine)
 		if m == nil {
 			s.end(errs.New(errs.Denied, "machine %s is not known any more", s.machine))

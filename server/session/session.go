@@ -34,8 +34,8 @@ type session struct {
 	takesTurns bool
 	// level is the highest feature level whose pools the agent understands.
 	level uint32
-	// current is set once this server has everything that was committed before the session began.
-	current atomic.Bool
+	// current is set once this server has everything that was committed before the session began. Only push uses it.
+	current bool
 	// last is the time of the agent's latest message, in Unix nanoseconds.
 	last atomic.Int64
 	end  context.CancelCauseFunc
