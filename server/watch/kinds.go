@@ -28,11 +28,15 @@ type watchedKind struct {
 	selector query.Selector
 	// rows is nil for events, which are appended and never change.
 	rows func(*state.Snapshot) iter.Seq[Row]
+	// byName is set if rows yields the stored rows in order of name, and they are listed without anything else of the snapshot.
+	// Only the written ones are compared then.
+	byName bool
 }
 
 func kindIn[T Row](table state.Table, all func(*state.Snapshot) iter.Seq[T]) watchedKind {
 	var example T
-	return watchedKind{table: table, example: example, rows: func(s *state.Snapshot) iter.Seq[Row] {
+	byName := table&(state.TablePools|state.TableZones|state.TableRuns) == 0
+	return watchedKind{table: table, example: example, byName: byName, rows: func(s *state.Snapshot) iter.Seq[Row] {
 		return func(yield func(Row) bool) { all(s)(func(row T) bool { return yield(row) }) }
 	}}
 }

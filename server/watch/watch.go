@@ -1,6 +1,8 @@
 package watch
 
 import (
+	"cmp"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -8,8 +10,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-type objectKey struct{ kind, name string }
 
 // seenObject is an object as of the previous comparison.
 type seenObject struct {
@@ -32,7 +32,9 @@ type Watcher struct {
 	kinds  []watchedKind
 	listed func(*state.Snapshot, Row) Row
 	emit   func(*provisionrv1.WatchResponse) error
-	seen   map[objectKey]seenObject
+	// seen holds the objects by kind and name. mark is the snapshot that they are from.
+	seen map[string]map[string]seenObject
+	mark state.Mark
 	// events is the index until which events were sent, and version the position of the last bookmark.
 	events  uint64
 	version *provisionrv1.Version
@@ -44,7 +46,11 @@ func New(req *provisionrv1.WatchRequest, listed func(*state.Snapshot, Row) Row, 
 	if err != nil {
 		return nil, err
 	}
-	return &Watcher{req: req, kinds: kinds, listed: listed, emit: emit, seen: make(map[objectKey]seenObject)}, nil
+	seen := map[string]map[string]seenObject{}
+	for _, k := range kinds {
+		seen[k.name] = map[string]seenObject{}
+	}
+	return &Watcher{req: req, kinds: kinds, listed: listed, emit: emit, seen: seen}, nil
 }
 
 // Advance brings the client to a snapshot. After a restore, or if it cannot start at the requested index, it says relist instead, and
@@ -90,7 +96,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 		}
 		for _, r := range removals {
 			if r.Table == k.table && w.visible(r.Pool) {
-				w.seen[objectKey{k.name, r.Name}] = seenObject{pool: r.Pool, sent: true}
+				w.seen[k.name][r.Name] = seenObject{pool: r.Pool, sent: true}
 			}
 		}
 		// The status of pools and workflows changes without their version, so they are always sent again.
@@ -101,7 +107,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 				o.row, o.sent = row, k.selector.Matches(w.listed(snapshot, row))
 			}
 			if w.visible(o.pool) {
-				w.seen[objectKey{k.name, row.GetMetadata().GetName()}] = o
+				w.seen[k.name][row.GetMetadata().GetName()] = o
 			}
 		}
 	}
@@ -110,7 +116,8 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 
 // send streams the difference between what was sent and the snapshot, then a bookmark.
 func (w *Watcher) send(snapshot *state.Snapshot) error {
-	present := make(map[objectKey]bool, len(w.seen))
+	writes, known := snapshot.Diff(w.mark)
+	var absent []*provisionrv1.Removed
 	for _, k := range w.kinds {
 		if k.rows == nil {
 			if err := w.sendEvents(snapshot, k); err != nil {
@@ -118,33 +125,59 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 			}
 			continue
 		}
-		for row := range k.rows(snapshot) {
+		rows, missing := k.rows(snapshot), map[string]bool{}
+		if known && w.version != nil && k.byName {
+			rows = written(snapshot, k.table, writes, missing)
+		} else {
+			for name := range w.seen[k.name] {
+				missing[name] = true
+			}
+		}
+		for row := range rows {
 			if !w.visible(state.PoolOf(row)) {
 				continue
 			}
-			key := objectKey{k.name, row.GetMetadata().GetName()}
-			present[key] = true
-			if err := w.sendChange(snapshot, k, key, row); err != nil {
+			delete(missing, row.GetMetadata().GetName())
+			if err := w.sendChange(snapshot, k, row); err != nil {
 				return err
 			}
 		}
-	}
-	for key, o := range w.seen {
-		if present[key] {
-			continue
+		for name := range missing {
+			if o := w.seen[k.name][name]; o.sent {
+				absent = append(absent, &provisionrv1.Removed{Kind: k.name, Name: name, Pool: o.pool})
+			}
+			delete(w.seen[k.name], name)
 		}
-		delete(w.seen, key)
-		if err := w.remove(key, o); err != nil {
+	}
+	for _, r := range absent {
+		if err := w.remove(r); err != nil {
 			return err
 		}
 	}
-	w.version = snapshot.Version()
+	w.version, w.mark = snapshot.Version(), snapshot.Mark()
 	return w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: w.version}})
 }
 
+// written returns the rows of a table that were written, in order of name. It adds their names and those of deleted ones to names.
+func written(snapshot *state.Snapshot, table state.Table, writes []state.Write, names map[string]bool) iter.Seq[Row] {
+	var rows []Row
+	for _, write := range writes {
+		if write.Table != table {
+			continue
+		}
+		names[write.Name()] = true
+		if row, ok := write.Row(snapshot).(Row); ok {
+			rows = append(rows, row)
+		}
+	}
+	slices.SortFunc(rows, func(a, b Row) int { return cmp.Compare(a.GetMetadata().GetName(), b.GetMetadata().GetName()) })
+	return slices.Values(rows)
+}
+
 // sendChange puts a row that has changed, or removes it if it is no longer selected.
-func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, key objectKey, row Row) error {
-	before, now := w.seen[key], seenObject{row: row, pool: state.PoolOf(row)}
+func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, row Row) error {
+	name := row.GetMetadata().GetName()
+	before, now := w.seen[k.name][name], seenObject{row: row, pool: state.PoolOf(row)}
 	if before.row == row && k.table != state.TablePools {
 		return nil
 	}
@@ -155,11 +188,14 @@ func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, key object
 		}
 	}
 	now.sent = k.selector.Matches(listed)
-	w.seen[key] = now
-	if !now.sent {
-		return w.remove(key, before)
+	w.seen[k.name][name] = now
+	switch {
+	case now.sent:
+		return w.put(listed)
+	case before.sent:
+		return w.remove(&provisionrv1.Removed{Kind: k.name, Name: name, Pool: before.pool})
 	}
-	return w.put(listed)
+	return nil
 }
 
 // sendEvents sends the events that have not been sent yet.
@@ -180,10 +216,6 @@ func (w *Watcher) put(row proto.Message) error {
 	return w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Put{Put: state.ObjectOf(row)}})
 }
 
-func (w *Watcher) remove(key objectKey, o seenObject) error {
-	if !o.sent {
-		return nil
-	}
-	removed := &provisionrv1.Removed{Kind: key.kind, Name: key.name, Pool: o.pool}
+func (w *Watcher) remove(removed *provisionrv1.Removed) error {
 	return w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Removed{Removed: removed}})
 }
