@@ -66,6 +66,36 @@ func (q Query) Page(m protoreflect.MessageDescriptor, items []proto.Message) (pa
 	return page[:q.PageSize], base64.RawURLEncoding.EncodeToString(token), err
 }
 
+// Seek finds the part of a list in order of name from which [Query.Page] gives the same page and token as from the whole.
+type Seek struct {
+	// After is the name at which the previous page ended.
+	After    string
+	selector Selector
+	left     uint32
+}
+
+// Seek reports false if the query needs the whole list, or is invalid.
+func (q Query) Seek(m protoreflect.MessageDescriptor) (*Seek, bool) {
+	if q.PageSize == 0 || q.OrderBy != "" || defaultOrder(m) != "metadata.name" {
+		return nil, false
+	}
+	selector, badSelector := NewSelector(m, q.Labels, q.Fields)
+	after, badToken := q.position(m, 1)
+	return &Seek{After: strings.Join(after, ""), selector: selector, left: q.PageSize}, badSelector == nil && badToken == nil
+}
+
+// Enough takes the next item, and reports whether it is the first of the following page. No further ones are needed then.
+func (s *Seek) Enough(name string, item proto.Message) bool {
+	if name <= s.After || !s.selector.Matches(item) {
+		return false
+	}
+	if s.left == 0 {
+		return true
+	}
+	s.left--
+	return false
+}
+
 // digest ties a token to its list, selectors and order.
 func (q Query) digest(m protoreflect.MessageDescriptor) string {
 	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q", m.Name(), q.Labels, q.Fields, q.OrderBy)))

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -127,4 +128,42 @@ func FuzzQuery(f *testing.F) {
 			t.Errorf("pages give %q, %v; the whole list is %q", got, err, want)
 		}
 	})
+}
+
+func TestSeekGivesTheSamePages(t *testing.T) {
+	var all []proto.Message
+	for i := range uint32(30) {
+		all = append(all, machine(fmt.Sprintf("m-%02d", i), i%3, provisionrv1.Phase_PHASE_READY, nil))
+	}
+	m := all[0].ProtoReflect().Descriptor()
+	for _, q := range []Query{{PageSize: 1}, {PageSize: 7}, {PageSize: 30}, {PageSize: 5, Fields: "spec.index=1"}} {
+		for more := true; more; more = q.PageToken != "" {
+			seek, ok := q.Seek(m)
+			if !ok {
+				t.Fatalf("%+v does not seek", q)
+			}
+			var read []proto.Message
+			for _, item := range all {
+				if name := item.(*provisionrv1.Machine).GetMetadata().GetName(); name >= seek.After {
+					if read = append(read, item); seek.Enough(name, item) {
+						break
+					}
+				}
+			}
+			if q.Fields == "" && len(read) > int(q.PageSize)+2 {
+				t.Errorf("%+v reads %d items", q, len(read))
+			}
+			got, gotNext, _ := run(q, read)
+			want, next, err := run(q, all)
+			if got != want || gotNext != next || err != nil {
+				t.Fatalf("%+v: got %s, %q, want %s, %q; %v", q, got, gotNext, want, next, err)
+			}
+			q.PageToken = next
+		}
+	}
+	for _, q := range []Query{{}, {PageSize: 1, OrderBy: "spec.index"}, {PageSize: 1, PageToken: "?"}, {PageSize: 1, Fields: "none=1"}} {
+		if _, ok := q.Seek(m); ok {
+			t.Errorf("%+v seeks", q)
+		}
+	}
 }

@@ -14,5 +14,5 @@
 // not be modified.
 //
 // A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. Exec and verify contact at most
-// [FanOut] machines at a time.
+// [FanOut] machines at a time, except that verify contacts a tenth of a large pool.
 package api

@@ -11,12 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fanOut calls f for each machine, at most FanOut at a time, and waits. It re-raises a panic in the caller's goroutine, where the
-// interceptors recover it.
-func fanOut[M any](machines []M, f func(M)) {
+// fanOut calls f for each machine, at most FanOut at a time, and waits.
+func fanOut[M any](machines []M, f func(M)) { fanOutBy(FanOut, machines, f) }
+
+// fanOutBy is fanOut with another limit. It re-raises a panic in the caller's goroutine, where the interceptors recover it.
+func fanOutBy[M any](limit int, machines []M, f func(M)) {
 	panics := make(chan any, len(machines))
 	var calls errgroup.Group
-	calls.SetLimit(FanOut)
+	calls.SetLimit(limit)
 	for _, m := range machines {
 		calls.Go(func() error {
 			defer func() {

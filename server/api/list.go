@@ -27,7 +27,7 @@ func queryOf(req any) (q query.Query, asked bool) {
 	return q, q != query.Query{}
 }
 
-// applyQuery reduces a handler's whole list to what the request asks for. It runs after access control, so neither a page's
+// applyQuery reduces a handler's list to what the request asks for. It runs after access control, so neither a page's
 // size nor its token reveals an item that the caller may not see.
 func applyQuery(req, resp any) error {
 	q, asked := queryOf(req)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -19,14 +20,26 @@ func (s *machineService) ListMachines(ctx context.Context, req *provisionrv1.Lis
 	if err != nil {
 		return nil, err
 	}
+	resp := &provisionrv1.ListMachinesResponse{Version: snapshot.Version()}
+	caller := auth.FromContext(ctx)
+	q, _ := queryOf(req)
+	seek, seeks := q.Seek((*provisionrv1.Machine)(nil).ProtoReflect().Descriptor())
 	machines := snapshot.Machines()
-	if req.Pool != "" {
+	if seeks {
+		machines = snapshot.MachinesFrom(seek.After)
+	} else if req.Pool != "" {
 		machines = snapshot.MachinesOf(req.Pool)
 	}
-	resp := &provisionrv1.ListMachinesResponse{Version: snapshot.Version()}
 	for m := range machines {
-		if req.Gone || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			resp.Machines = append(resp.Machines, snapshot.WithHold(m))
+		gone := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE
+		if gone && !req.Gone || req.Pool != "" && m.GetSpec().GetPool() != req.Pool {
+			continue
+		}
+		m = snapshot.WithHold(m)
+		resp.Machines = append(resp.Machines, m)
+		// Access control will remove what the caller may not see, so that does not fill the page.
+		if seeks && caller.RoleOn(m.GetSpec().GetPool()) >= provisionrv1.Role_ROLE_VIEWER && seek.Enough(m.GetMetadata().GetName(), m) {
+			break
 		}
 	}
 	return resp, nil

@@ -97,6 +97,9 @@ func proofs(snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Mac
 const (
 	defaultVerifyTimeout = 60 * time.Second
 	maxVerifyTimeout     = 10 * time.Minute
+	// verifyRounds bounds how many machines are verified one after the other, because they share one timeout. Of the largest pool,
+	// 1,000 are asked at a time.
+	verifyRounds = 10
 )
 
 // VerifyPool reports a proof as missing unless its observer has repeated it during this call.
@@ -116,7 +119,8 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	defer cancel()
 	var mu sync.Mutex
 	answers := map[string]error{}
-	fanOut(livingOf(snapshot, req.Pool), func(m *provisionrv1.Machine) {
+	machines := livingOf(snapshot, req.Pool)
+	fanOutBy(max(FanOut, (len(machines)+verifyRounds-1)/verifyRounds), machines, func(m *provisionrv1.Machine) {
 		err := s.Agents.Verify(limited, m.GetMetadata().GetName())
 		mu.Lock()
 		defer mu.Unlock()

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,9 +17,19 @@ import (
 type watchService struct {
 	provisionrv1.UnimplementedWatchServiceServer
 	*base
+
+	// newest holds the pools of the snapshot that a watch read last.
+	newest atomic.Pointer[listedPools]
 }
 
-// watchPause is the minimum time between two comparisons, whose cost grows with the number of watched objects.
+// listedPools shares the pools of one snapshot among watches, because each status takes a pass over the pool's machines.
+type listedPools struct {
+	snapshot *state.Snapshot
+	// byRow maps each row to a function that computes its listed form once.
+	byRow sync.Map
+}
+
+// watchPause is the minimum time between two batches of a watch.
 const watchPause = 100 * time.Millisecond
 
 // enterWatch counts a watch against the limit. The caller must call leave.
@@ -32,7 +44,7 @@ func (b *base) enterWatch() (leave func(), err error) {
 }
 
 func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
-	w, err := watch.New(req, asListed, stream.Send)
+	w, err := watch.New(req, s.asListed, stream.Send)
 	if err != nil {
 		return err
 	}
@@ -75,14 +87,24 @@ func next(ctx context.Context, changed <-chan struct{}) error {
 }
 
 // asListed returns a row as a list shows it.
-func asListed(snapshot *state.Snapshot, row watch.Row) watch.Row {
+func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.Row {
 	switch row := row.(type) {
 	case *provisionrv1.Pool:
-		return withStatus(snapshot, row)
+		return s.withStatus(snapshot, row)
 	case *provisionrv1.Zone:
 		return snapshot.WholeZone(row.GetMetadata().GetName())
 	case *provisionrv1.WorkflowRun:
 		return runSummary(row)
 	}
 	return row
+}
+
+func (s *watchService) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
+	pools := s.newest.Load()
+	if pools == nil || pools.snapshot != snapshot {
+		pools = &listedPools{snapshot: snapshot}
+		s.newest.Store(pools)
+	}
+	listed, _ := pools.byRow.LoadOrStore(p, sync.OnceValue(func() *provisionrv1.Pool { return withStatus(snapshot, p) }))
+	return listed.(func() *provisionrv1.Pool)()
 }
