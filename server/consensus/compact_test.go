@@ -7,6 +7,7 @@ import (
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/consensus"
 )
 
@@ -33,4 +34,23 @@ func TestLogIsCompactedBySize(t *testing.T) {
 	log.Close()
 	s.start()
 	c.eventually("the state is back", func() bool { return s.size("p0") == size })
+}
+
+func TestSnapshotsFollowCommands(t *testing.T) {
+	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork(), tune: func(c *consensus.Config) {
+		c.SnapshotCommands, c.SnapshotInterval = 100, time.Second
+	}}
+	c.run(1)
+	s := c.servers[0]
+	var batch []*raftlogv1.Request
+	for size := range uint32(100) {
+		batch = append(batch, &raftlogv1.Request{Command: scale("p0", size%9+1)})
+	}
+	if _, err := s.node.Propose(t.Context(), batch...); err != nil {
+		t.Fatal(err)
+	}
+	c.eventually("one entry of many commands has caused a snapshot", func() bool {
+		complete, _ := filepath.Glob(filepath.Join(s.dir, "snapshots", "*[0-9]"))
+		return len(complete) > 0
+	})
 }

@@ -34,6 +34,8 @@ type Node struct {
 	snapshotting *semaphore.Weighted
 	// appliedBytes is the size of the entries applied since the log was last compacted by size.
 	appliedBytes atomic.Uint64
+	// commandsSaved is what Commands returned at the last snapshot.
+	commandsSaved atomic.Uint64
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 

@@ -39,12 +39,14 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if !f.snapshotting.TryAcquire(1) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}
+	f.commandsSaved.Store(f.commands.Load())
 	return stored{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	f.restores.Add(1)
+	f.commandsSaved.Store(f.commands.Load())
 	if err := f.config.FSM.Restore(r); err != nil {
 		return err
 	}
