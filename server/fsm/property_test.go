@@ -148,6 +148,7 @@ func checkInvariants(t *rapid.T, s *state.Snapshot) {
 		}
 	}
 	checkNames(t, s)
+	checkDoubts(t, s)
 	if count != s.MachineCount() {
 		t.Fatalf("%d machines, counted %d", count, s.MachineCount())
 	}

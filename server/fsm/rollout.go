@@ -94,12 +94,13 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil {
 		return err
 	}
-	view := a.view(pool)
-	if err := view.RefuseInterruption(m); err != nil {
+	if err := a.checkBudget(m); err != nil {
 		return err
 	}
-	if s.GetPhase() != provisionrv1.Phase_PHASE_READY && !view.Budget.MayRepair() {
-		return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, view.Budget.Repairing)
+	if s.GetPhase() != provisionrv1.Phase_PHASE_READY && !poolview.Spares(&a.Snapshot, pool) {
+		if budget := a.view(pool).Budget; !budget.MayRepair() {
+			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
+		}
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
@@ -111,7 +112,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 // decisions each see the other's machine as ready.
 func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	pool := a.Pool(m.GetSpec().GetPool())
-	if pool == nil {
+	if pool == nil || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
 		return nil
 	}
 	return a.view(pool).RefuseInterruption(m)

@@ -31,6 +31,12 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
 	return v
 }
 
+// Spares reports, without looking at its slots, that a pool's budget surely allows one more interruption or repair. If it reports
+// false, only the view can tell. This keeps a turn in a large pool as cheap as in a small one.
+func Spares(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	return s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
+}
+
 func (v *Pool) find(index uint32) (int, bool) {
 	return slices.BinarySearchFunc(v.slots, index, func(s Slot, index uint32) int { return cmp.Compare(s.Index, index) })
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -72,19 +73,25 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	return result{err: err}
 }
 
-// wishOf returns a machine's requirements for Resolve. Count is the number of the pool's machines still to be launched.
-func wishOf(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Wish {
+// wishOf returns a machine's requirements, without a count.
+func wishOf(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Wish {
 	spec := m.GetSpec()
-	wish := &provisionrv1.Wish{
+	return &provisionrv1.Wish{
 		ClusterId: s.Cluster().GetId(), Pool: spec.GetPool(), Os: spec.GetOs(), Hardware: spec.GetHardware(), Image: spec.GetImage(),
 		Placement: spec.GetPlacement(), Spot: spec.GetSpot(), Network: s.Network(spec.GetNetwork()),
 	}
-	for other := range s.MachinesOf(pool.GetMetadata().GetName()) {
-		if phase := other.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_PENDING || phase == provisionrv1.Phase_PHASE_LAUNCHING {
+}
+
+// resolve asks a provider for an offer for all machines of the wish's pool that are still to be launched. They are counted only here,
+// because most launches share a cached offer.
+func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	wish = proto.CloneOf(wish)
+	for m := range s.MachinesOf(wish.GetPool()) {
+		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_PENDING || phase == provisionrv1.Phase_PHASE_LAUNCHING {
 			wish.Count++
 		}
 	}
-	return wish
+	return p.Resolve(ctx, wish)
 }
 
 // beginFailed fails the machine if its requirements can never be met. Otherwise the machine waits and shows the reason.

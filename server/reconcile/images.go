@@ -18,15 +18,16 @@ const firstImageCheck, imageInterval = time.Minute, time.Hour
 // pinnedOffer returns the offer for a machine, with its pool's pinned image. It pins the newest image if the pool has none, or if its
 // own can no longer be used.
 func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
-	from, wish := s.Provider(m.GetSpec().GetProvider()), wishOf(s, pool, m)
+	from, wish := s.Provider(m.GetSpec().GetProvider()), wishOf(s, m)
 	selector := s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec())
 	pinned := s.PinnedImage(pool, selector)
 	if pinned != nil {
-		if offer, err := c.market.offer(ctx, p, from, provider.WithImage(wish, pinned.GetId())); provider.KindOf(err) != provider.Invalid {
+		offer, err := c.market.offer(ctx, p, s, from, provider.WithImage(wish, pinned.GetId()))
+		if provider.KindOf(err) != provider.Invalid {
 			return offer, err
 		}
 	}
-	offer, err := c.market.offer(ctx, p, from, wish)
+	offer, err := c.market.offer(ctx, p, s, from, wish)
 	newest := state.ImageOf(selector, offer.GetChoices()...)
 	if err != nil || newest.GetId() == pinned.GetId() {
 		return offer, err
@@ -34,7 +35,7 @@ func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.S
 	pin := &raftlogv1.PinImage{Pool: wish.GetPool(), Image: newest, Replaces: pinned.GetId()}
 	if pinned != nil {
 		// The refusal may be a cached one whose cause has been mended. Only a fresh one shows that the image is at fault.
-		again, err := p.Resolve(ctx, provider.WithImage(wish, pinned.GetId()))
+		again, err := resolve(ctx, p, s, provider.WithImage(wish, pinned.GetId()))
 		if provider.KindOf(err) != provider.Invalid {
 			return again, err
 		}

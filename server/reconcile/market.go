@@ -13,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -58,7 +59,9 @@ func newMarket() *market {
 }
 
 // offer returns a provider's offer. Equal requests for the same pool and provider share one call.
-func (k *market) offer(ctx context.Context, p provider.Provider, from *provisionrv1.Provider, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+func (k *market) offer(
+	ctx context.Context, p provider.Provider, s *state.Snapshot, from *provisionrv1.Provider, wish *provisionrv1.Wish,
+) (*provisionrv1.Offer, error) {
 	meta := from.GetMetadata()
 	account := fmt.Sprintf("%s/%s/%d", meta.GetName(), meta.GetUid(), meta.GetGeneration())
 	key := offerKey{wish.GetPool(), wish.GetImage().GetId()}
@@ -68,7 +71,7 @@ func (k *market) offer(ctx context.Context, p provider.Provider, from *provision
 		q = &quote{from: account, wish: wish, done: make(chan struct{})}
 		k.offers[key] = q
 		k.mu.Unlock()
-		q.offer, q.err = p.Resolve(ctx, proto.CloneOf(wish))
+		q.offer, q.err = resolve(ctx, p, s, wish)
 		if q.err == nil && len(q.offer.GetChoices()) == 0 {
 			q.err = provider.Errorf(provider.NoCapacity, "the provider offers nothing")
 		}
@@ -85,11 +88,9 @@ func (k *market) offer(ctx context.Context, p provider.Provider, from *provision
 	}
 }
 
-// answers reports whether the quote is still valid for the wish, ignoring the number of machines.
+// answers reports whether the quote is still valid for the wish.
 func (q *quote) answers(wish *provisionrv1.Wish) bool {
-	asked := proto.CloneOf(wish)
-	asked.Count = q.wish.GetCount()
-	if !proto.Equal(asked, q.wish) {
+	if !proto.Equal(wish, q.wish) {
 		return false
 	}
 	select {

@@ -15,8 +15,8 @@ func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 // DiskHolder returns another machine of a machine's slot that may still have the slot's disks, or nil: one that was launched with
 // disks to keep and is not known to be gone.
 func (s *Snapshot) DiskHolder(m *provisionrv1.Machine) *provisionrv1.Machine {
-	for other := range s.MachinesOf(m.GetSpec().GetPool()) {
-		if other.GetSpec().GetSlot() == m.GetSpec().GetSlot() && other.GetMetadata().GetName() != m.GetMetadata().GetName() &&
+	for other := range s.MachinesAt(m.GetSpec().GetPool(), m.GetSpec().GetIndex()) {
+		if other.GetMetadata().GetName() != m.GetMetadata().GetName() &&
 			other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && other.GetStatus().GetLaunch() != nil &&
 			len(KeptDisks(other.GetSpec().GetHardware())) > 0 {
 			return other

@@ -40,6 +40,7 @@ const (
 
 	tableNames
 	tableApplied
+	tableDoubts
 )
 
 // idIndex is the name of every table's primary index.
@@ -183,6 +184,7 @@ func schema() []tableSchema {
 			}),
 		}),
 		table(tableNames, index[*NameOwner](func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
+		table(tableDoubts, index[doubts](func(d doubts) []byte { return key(d.pool) }), none),
 		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }), none),
 	}
 }

@@ -146,6 +146,7 @@ func (tx *Tx) write(t Table, id string, row any) {
 	}
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
+	tx.countDoubts(before, row)
 	for _, i := range indexes[1:] {
 		was, is := i.secondaryKey(before, id), i.secondaryKey(row, id)
 		if was != "" && was != is {
