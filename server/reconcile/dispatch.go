@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
-// dispatch starts every action that is not in flight, backing off or over a concurrency limit; the rest are planned again later. It
-// returns wake, or the time of the next retry if that is earlier.
+// dispatch starts every action that is not in flight, backing off or over a concurrency limit. Of the last kind it queues those that
+// may wait; the rest are planned again later. It returns wake, or the time of the next retry if that is earlier.
 func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
 	later := func(at time.Time) {
@@ -16,10 +16,19 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			wake = at
 		}
 	}
-	planned := make(map[string]bool, len(actions))
+	for _, a := range actions {
+		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
+			t.queue.countAhead(a)
+		}
+	}
+	planned, queued := make(map[string]bool, len(actions)), map[string]bool{}
 	for _, a := range actions {
 		key := a.Key()
 		planned[retryKey(a)] = true
+		admitted := t.admit(a) // One that backs off keeps its place, so that few machines try what is sold out.
+		if queued[key] {
+			continue
+		}
 		if w, busy := t.inFlight[key]; busy {
 			if w.action.Op == planner.Launch && a.Op != planner.Launch {
 				// The machine is no longer wanted. Cancel the launch, since the next action has to wait for it.
@@ -31,7 +40,8 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			later(at)
 			continue
 		}
-		if len(t.inFlight) >= maxInFlight {
+		if !mayWait(a) && t.unqueued >= maxInFlight {
+			t.queue.needsPlan = true
 			continue
 		}
 		if a.Op == planner.Say {
@@ -48,14 +58,14 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			later(pausedUntil)
 			continue
 		}
-		if bound != nil {
-			select {
-			case bound <- struct{}{}:
-			default:
-				continue
-			}
+		switch {
+		case admitted && t.start(ctx, a, bound):
+		case mayWait(a):
+			t.queue.add(a)
+			queued[key] = true
+		default:
+			t.queue.needsPlan = true
 		}
-		t.start(ctx, a, bound)
 	}
 	for key, r := range t.retries {
 		if !planned[key] && !r.at.After(now) {
@@ -65,12 +75,15 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 	return wake
 }
 
-// boundOf returns the semaphore that limits this kind of call at the provider, and until when such calls are paused.
+// boundOf returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
 func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 	if a.Op == planner.Knock {
 		return t.knocks, time.Time{}
 	}
 	account := t.accounts[a.Provider]
+	if account == nil && mayWait(a) {
+		return t.commits, time.Time{}
+	}
 	if account == nil {
 		return nil, time.Time{}
 	}
@@ -85,7 +98,18 @@ func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 	return nil, time.Time{}
 }
 
-func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) {
+// start runs an action in a worker. It reports false if bound, which may be nil, has no room.
+func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) bool {
+	if bound != nil {
+		select {
+		case bound <- struct{}{}:
+		default:
+			return false
+		}
+	}
+	if !mayWait(a) {
+		t.unqueued++
+	}
 	termCtx := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	t.inFlight[a.Key()] = work{action: a, cancel: cancel}
@@ -105,4 +129,5 @@ func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{})
 		case <-termCtx.Done():
 		}
 	})
+	return true
 }

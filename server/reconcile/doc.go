@@ -17,6 +17,8 @@
 //     a time. A machine that fails to reboot is degraded and not asked again.
 //   - In a pool with spec.jobs, a machine drains until it is seen idle, unless it is lost, deleted or past jobs.finishWithin.
 //   - A pool's firewall group is in place before its first machine is launched, and outlives its last one.
+//   - Whatever deletes, interrupts or spends from a budget starts only from a fresh plan. Other actions that are over a concurrency
+//     limit wait in a queue, for five seconds at most and only while the records of their pool and machine stay as they were.
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no
 //     call of a deposed leader takes effect more than [planner.LaunchTimeout] after the new leader's first decision.
 package reconcile

@@ -41,6 +41,7 @@ type result struct {
 
 // recordResult updates the term with the outcome of a list or an action.
 func (t *term) recordResult(r result) {
+	t.queue.record(r)
 	switch {
 	case r.listing != nil:
 		t.recordListing(r.listing, r.err)
@@ -50,6 +51,9 @@ func (t *term) recordResult(r result) {
 		return
 	}
 	delete(t.inFlight, r.action.Key())
+	if !mayWait(r.action) {
+		t.unqueued--
+	}
 	t.recordObstacle(r.action, r.err)
 	if r.action.Op == planner.Launch {
 		t.recordLaunch(r)

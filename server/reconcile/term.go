@@ -16,7 +16,7 @@ const (
 	maxProposals = 64
 	// maxBegins limits the concurrent Begin actions for one provider.
 	maxBegins = 64
-	// maxInFlight bounds all actions in flight.
+	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
 	maxInFlight = 256
 	// restBetweenPlans is the minimum pause between plans, which batches changes. Slow plans pause longer.
 	restBetweenPlans = 10 * time.Millisecond
@@ -35,10 +35,13 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
-	// knocks limits the Knock actions in flight.
-	knocks   chan struct{}
-	accounts map[string]*account
-	inFlight map[string]work
+	// knocks limits the Knock actions in flight, and commits those that may wait and call no provider.
+	knocks, commits chan struct{}
+	accounts        map[string]*account
+	queue           *queue
+	inFlight        map[string]work
+	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
+	unqueued int
 	retries  map[string]retry
 	recorded map[string]time.Time
 	// demands are those of the last plan, by provider.
@@ -62,7 +65,8 @@ type retry struct {
 
 func newTerm(l *Loop) *term {
 	return &term{
-		Loop: l, Memory: planner.NewMemory(), market: newMarket(), results: make(chan result, maxInFlight+16), knocks: make(chan struct{}, maxKnocks),
+		Loop: l, Memory: planner.NewMemory(), market: newMarket(), results: make(chan result, 2*maxInFlight+16),
+		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight),
 		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }
@@ -90,9 +94,9 @@ func (t *term) run(ctx context.Context) error {
 			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
 		}
 		t.pendingEvents = nil
+		t.queue = newQueue(snapshot, start)
 		wake = t.dispatch(ctx, actions, wake)
-		rest := max(restBetweenPlans, 2*time.Since(start))
-		settled, ok := t.pause(ctx, timer, rest)
+		settled, ok := t.pause(ctx, timer, max(restBetweenPlans, 2*time.Since(start)), wake)
 		if !ok {
 			return ctx.Err()
 		}
@@ -120,21 +124,28 @@ func (t *term) run(ctx context.Context) error {
 	}
 }
 
-// pause waits for d while recording results, so that no worker blocks. It reports whether any arrived; ok is false if the term has
-// ended.
-func (t *term) pause(ctx context.Context, timer *time.Timer, d time.Duration) (settled, ok bool) {
-	timer.Reset(d)
-	for {
+// pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
+// zero, and for drainFor at most. It reports whether any results arrived; ok is false if the term has ended.
+func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (settled, ok bool) {
+	latest := t.queue.planned.Add(drainFor)
+	if !wake.IsZero() && wake.Before(latest) {
+		latest = wake
+	}
+	timer.Reset(rest)
+	for rested := false; !rested || t.draining() && time.Now().Before(latest); {
 		select {
 		case <-ctx.Done():
 			return settled, false
 		case <-timer.C:
-			return settled, true
+			rested = true
+			timer.Reset(time.Until(latest))
 		case r := <-t.results:
 			t.recordResult(r)
+			t.drain(ctx)
 			settled = true
 		}
 	}
+	return settled, true
 }
 
 func (t *term) view(s *state.Snapshot) planner.View {
@@ -151,7 +162,7 @@ func (t *term) view(s *state.Snapshot) planner.View {
 	}
 	return planner.View{
 		Snapshot: s, Memory: t.Memory, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
-		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, LaunchAhead: 4 * t.Concurrency, OrphanGrace: t.OrphanGrace,
+		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, OrphanGrace: t.OrphanGrace,
 		DesiredHash: t.desiredHashIn(s),
 	}
 }

@@ -112,14 +112,10 @@ func (p *planner) beginLaunch(b *budget, m *provisionrv1.Machine) {
 		p.showObstacle(m, "the pool's firewall group cannot be created", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
 		return
 	}
-	if p.ahead[name] >= cmp.Or(p.LaunchAhead, DefaultLaunchAhead) {
-		return
-	}
 	if why := p.diskObstacle(m); why != "" {
 		p.showWaiting(m, why)
 		return
 	}
-	p.ahead[name]++
 	begin := Action{
 		Op: Begin, Machine: m.GetMetadata().GetName(), Provider: name, Attempt: m.GetStatus().GetAttempt() + 1,
 		Deadline: p.now.Add(b.safety.bootDeadline),

@@ -19,11 +19,10 @@ func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 	level := v.Snapshot.FeatureLevel()
 	p := &planner{
 		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
-		ahead: map[string]int{}, busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, works: v.Snapshot.Works(),
+		busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, works: v.Snapshot.Works(),
 	}
 	p.planNetworks()
 	p.planFirewalls()
-	p.countAhead()
 	pools := map[string]bool{}
 	for pool := range v.Snapshot.Pools() {
 		pools[pool.GetMetadata().GetName()] = true
@@ -66,8 +65,6 @@ type planner struct {
 	works map[string]state.Work
 	// busy marks the machines for which this plan already has an action.
 	busy map[string]bool
-	// ahead is how many machines of each provider wait for their launch call.
-	ahead map[string]int
 }
 
 func (p *planner) add(a Action) {
@@ -145,15 +142,6 @@ func (p *planner) usable(n *provisionrv1.Network) bool {
 	}
 	done, ok := p.Ensured[n.GetMetadata().GetName()]
 	return ok && done == n.GetMetadata().GetGeneration()
-}
-
-// countAhead counts the machines whose launch call is due.
-func (p *planner) countAhead() {
-	for m := range p.Snapshot.Machines() {
-		if m.GetStatus().GetPhase() == launching && !p.refused(m) {
-			p.ahead[m.GetSpec().GetProvider()]++
-		}
-	}
 }
 
 // planPool plans one pool: first its machines, then its free slots, then repairs and rollouts.

@@ -135,9 +135,6 @@ func TestPlanForClouds(t *testing.T) {
 		}).with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
 		"refused and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, launching, nil).
 			with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
-		"no more begin than launches keep up with": {newScene(3, nil).machine(1, pending, nil).machine(2, pending, nil).
-			machine(3, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
-			with(func(v *planner.View) { v.LaunchAhead = 2 }), []string{"launch m-web-3", "begin m-web-2"}},
 		"credentials are refused": {newScene(1, nil).machine(1, pending, nil).local(func(l *planner.Listing) { *l = planner.Listing{} }).
 			with(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), []string{"move m-web-1 to pending: waiting: bad key"}},
 		"credentials are still refused": {newScene(1, nil).machine(1, pending, func(m *provisionrv1.Machine) { m.Status.Reason = "waiting: bad key" }).

@@ -27,8 +27,6 @@ type View struct {
 	DesiredHash func(machineID string) string
 	// MayKnock is set if the ports of silent machines can be tried.
 	MayKnock bool
-	// LaunchAhead is how many machines of a provider may wait for their launch call. Zero means DefaultLaunchAhead.
-	LaunchAhead int
 	// OrphanGrace is how long an orphan is left running. Zero means DefaultOrphanGrace.
 	OrphanGrace time.Duration
 }
@@ -80,9 +78,6 @@ type Presence struct {
 const (
 	// LaunchTimeout bounds one call of Launch.
 	LaunchTimeout = 10 * time.Minute
-	// DefaultLaunchAhead is how many machines of a provider may wait for their launch call. It is large enough to keep the calls
-	// busy, and small enough that machines launch well before their deadline and few commit to a sold-out choice.
-	DefaultLaunchAhead = 64
 	// DefaultOrphanGrace is how long an instance without a machine record is left running.
 	DefaultOrphanGrace = 10 * time.Minute
 	// RestoredGrace is the minimum grace period after a snapshot restore. The snapshot lacks machines created after it, and an
