@@ -25,8 +25,11 @@ type Pool struct {
 // Of returns the view of a pool.
 func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
 	v := &Pool{snapshot: s, record: p, Budget: Budget{Max: state.MaxUnavailable(p)}}
-	for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
-		v.Set(SlotOf(s, p, slot))
+	rows := slices.Collect(s.SlotsOf(p.GetMetadata().GetName()))
+	v.slots = make([]Slot, len(rows))
+	for i, row := range rows {
+		v.slots[i] = SlotOf(s, p, row)
+		v.count(v.slots[i], 1)
 	}
 	return v
 }

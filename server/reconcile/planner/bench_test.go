@@ -44,7 +44,7 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) planner.View {
 	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8", Provider: "local"}})
 	view := planner.View{
-		Memory: ensuredLocal(),
+		Memory: ensuredLocal(), DesiredHash: func(string) string { return "h" },
 	}
 	listing := planner.Listing{Known: true, Started: epoch, Instances: map[string]provider.Instance{}}
 	for p := range pools {

@@ -95,6 +95,7 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
 	c.Done = c.Done || !p.hasTurns
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
+	c.Slots = make([]change.Slot, 0, len(b.slots))
 	for s := range b.view.Slots() {
 		if s.Member {
 			c.Slots = append(c.Slots, b.rolloutSlot(p, s, proven))
