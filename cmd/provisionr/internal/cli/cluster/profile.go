@@ -20,9 +20,9 @@ import (
 func newProfile(o *session.Options) *cobra.Command {
 	var duration time.Duration
 	cmd := &cobra.Command{
-		Use:   "profile cpu|heap|allocs|goroutine SERVER FILE",
+		Use:   "profile KIND SERVER FILE",
 		Short: "Save a profile of a running server",
-		Long:  `Save a profile of a running server in a file, for "go tool pprof". It holds function names and counts, but no data.`,
+		Long:  `Save a profile of a running server in a file, for "go tool pprof". KIND is cpu, heap, allocs or goroutine.`,
 		Args:  cobra.ExactArgs(3),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			request, file := &provisionrv1.CaptureProfileRequest{Kind: args[0], Duration: durationpb.New(duration)}, args[2]
