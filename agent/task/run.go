@@ -96,8 +96,7 @@ func (s store) collect(paths []string) []*agentv1.TaskFile {
 
 // readTail returns at most the last limit bytes of a file, and the file's size.
 func (s store) readTail(path string, limit int64) ([]byte, int64, error) {
-	// Without O_NONBLOCK, opening a named pipe would wait for a writer.
-	f, err := os.OpenFile(filepath.Join(s.host.Root, path), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	f, err := s.open(path)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -114,6 +113,20 @@ func (s store) readTail(path string, limit int64) ([]byte, int64, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(f, limit))
 	return data, info.Size(), err
+}
+
+// open opens a file of the machine. A simulated one is a directory of a server, which neither .. nor a link may leave.
+func (s store) open(path string) (*os.File, error) {
+	const flags = os.O_RDONLY | syscall.O_NONBLOCK // Opening a named pipe would otherwise wait for a writer.
+	if filepath.Clean(s.host.Root) == "/" {
+		return os.OpenFile(path, flags, 0)
+	}
+	root, err := s.host.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return root.OpenFile("."+filepath.Clean("/"+path), flags, 0)
 }
 
 // tail keeps the last maxOutput bytes written to it. It is safe for concurrent use.

@@ -89,6 +89,21 @@ func TestCollect(t *testing.T) {
 	}
 }
 
+func TestCollectStaysOnASimulatedMachine(t *testing.T) {
+	server := t.TempDir()
+	x := tasks(t, server+"/machine")
+	task := shell("a", "cd "+server+"; echo key >key; ln -s "+server+"/key machine/link")
+	task.Collect = []string{"/../key", "/link"}
+	if err := os.Mkdir(x.host.Root, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range do(t, x, task).GetFiles() {
+		if f.GetError() == "" {
+			t.Errorf("%s gives %q", f.GetPath(), f.GetData())
+		}
+	}
+}
+
 func TestCancellationOvertakesTheStart(t *testing.T) {
 	x := tasks(t, t.TempDir())
 	if _, err := x.Do(t.Context(), &agentv1.Task{Id: "a", Cancel: true}); err != nil {
