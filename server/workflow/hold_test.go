@@ -148,3 +148,12 @@ func TestShrinkingSparesAHeldMachine(t *testing.T) {
 		w.Until("web-2 is gone", func(s *state.Snapshot) bool { return gone(s.Machine(id)) })
 	})
 }
+
+func TestARunDoesNotWaitForAMachineThatIsGone(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.launch(onWeb(`waves: ["1"], steps: [{run: [sleep, 5h], timeout: 6h}]`))
+		w.untilStarted("web-1 sleep 5h")
+		w.destroy("web-1")
+		w.reaches(runstate.Paused, "the machine was terminated")
+	})
+}

@@ -40,7 +40,7 @@ func (p *planner) repairOf(b *budget, m *provisionrv1.Machine, serves bool) repa
 		return repair{}
 	}
 	r := repair{at: p.patienceEnds(b, m)}
-	if hold := p.Snapshot.HoldOf(m); hold != nil {
+	if hold := p.holdAgainstRepair(m); hold != nil {
 		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
 	}
@@ -120,7 +120,7 @@ func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
 	seen, known := p.Presence[id]
 	switch {
 	// A provider that is down could not confirm a termination, and the machine may return with it.
-	case !known, !listing.Known, p.Snapshot.HoldOf(m) != nil, r.at.IsZero(), !p.due(r.at):
+	case !known, !listing.Known, p.holdAgainstRepair(m) != nil, r.at.IsZero(), !p.due(r.at):
 	case r.held != "":
 		p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
 	case r.restarts:
