@@ -6,7 +6,7 @@ import "strings"
 const maxWrites = 16384
 
 // undiffed are the tables that [Snapshot.Diff] leaves out, because they are written often and nobody follows them.
-const undiffed = TableProofs | tableNames | tableApplied
+const undiffed = TableProofs | tableNames | tableApplied | tableDoubts
 
 // Write identifies a row that was written or deleted.
 type Write struct {
