@@ -217,7 +217,7 @@ apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: stage}
 spec:
-  sim: {owner: s1, seed: 7, latency: 50ms, boot: 20s, consistency: 2s, capacity: 1000, faultRate: 0.01, reclaimPerHour: 0.5}
+  sim: {owner: s1, seed: 7, latency: 50ms, boot: 20s, consistency: 2s, capacity: 1000, faultRate: 0.01, reclaimPerHour: 0.5, launchesPerSecond: 50}
 ---
 apiVersion: provisionr/v1
 kind: Provider
