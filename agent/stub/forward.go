@@ -33,7 +33,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 		return zone.Failure(nil, query, zone.FormatError)
 	}
 	w := s.snapshot.Load()
-	if w.set.Covers(query) {
+	if w.cluster.Covers(query) {
 		return s.askServers(ctx, w.servers, query, key, question, tcp)
 	}
 	upstreams := slices.DeleteFunc(slices.Clone(s.cfg.Upstreams()), func(a netip.AddrPort) bool { return a == s.cfg.Addr })

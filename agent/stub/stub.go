@@ -53,8 +53,10 @@ type Stub struct {
 
 // snapshot holds the zones and servers of one desired state. It is immutable.
 type snapshot struct {
-	set     *zone.Set
-	servers []netip.AddrPort
+	replica *replica
+	// served are the replica's zones, and cluster those of them whose other names the servers know.
+	served, cluster *zone.Set
+	servers         []netip.AddrPort
 }
 
 // New makes a Stub.
@@ -76,17 +78,17 @@ func New(cfg Config) (*Stub, error) {
 	return s, nil
 }
 
-// Set atomically replaces the stub's names and servers. An error leaves them unchanged.
+// Set atomically replaces the stub's names and servers, at the cost of the members that differ from the previous state's. The stub keeps
+// the state, which must not change. An error leaves names and servers as they were.
 func (s *Stub) Set(state *desired.State) error {
-	zones, err := replica(state)
+	r, err := s.snapshot.Load().replica.with(state)
 	if err != nil {
 		return err
 	}
-	set, err := zone.NewSet(zones)
-	if err != nil {
+	w := &snapshot{replica: r}
+	if w.served, w.cluster, err = r.sets(); err != nil {
 		return err
 	}
-	w := &snapshot{set: set}
 	for _, text := range state.Machine.GetDnsServers() {
 		// A server that is given by name could only be found through this stub.
 		if addr, err := netip.ParseAddrPort(text); err == nil && addr != s.cfg.Addr {
@@ -98,7 +100,7 @@ func (s *Stub) Set(state *desired.State) error {
 	s.snapshot.Store(w)
 	s.down.Store(0)
 	if s.server != nil {
-		return s.server.Set(zones)
+		s.server.Use(w.served)
 	}
 	return nil
 }
@@ -112,7 +114,7 @@ func (s *Stub) Run(ctx context.Context) error {
 		return err
 	}
 	s.mu.Lock()
-	err = server.Set(s.snapshot.Load().set.Zones())
+	err = server.Set(s.snapshot.Load().served.Zones())
 	s.server = server
 	s.mu.Unlock()
 	defer func() {

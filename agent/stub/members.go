@@ -1,0 +1,128 @@
+package stub
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/dnsserver/zone"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// changed yields the old and the new version of each member that differs for DNS. One of them is nil if the member came or went.
+func changed(before, after []*agentv1.Member) iter.Seq2[*agentv1.Member, *agentv1.Member] {
+	return func(yield func(was, is *agentv1.Member) bool) {
+		for i, j := 0, 0; i < len(before) || j < len(after); {
+			var was, is *agentv1.Member
+			switch {
+			case i < len(before) && j < len(after) && before[i] == after[j]:
+				i, j = i+1, j+1
+				continue
+			case j == len(after) || i < len(before) && before[i].GetIndex() < after[j].GetIndex():
+				was, i = before[i], i+1
+			case i == len(before) || before[i].GetIndex() > after[j].GetIndex():
+				is, j = after[j], j+1
+			default:
+				was, is, i, j = before[i], after[j], i+1, j+1
+			}
+			same := sameNames(was, is) && was.GetName() == is.GetName() && was.GetReady() == is.GetReady()
+			if !same && !yield(was, is) {
+				return
+			}
+		}
+	}
+}
+
+func sameNames(a, b *agentv1.Member) bool {
+	return a.GetFqdn() == b.GetFqdn() && a.GetAddress() == b.GetAddress() && slices.Equal(a.GetFurtherAddresses(), b.GetFurtherAddresses())
+}
+
+// names lists names with their records, of which each has at least one. A name occurs once for each of its sources.
+type names []zone.Change
+
+// addMember adds the forward and reverse names of a member, which may be nil.
+func (n *names) addMember(m *agentv1.Member) error {
+	var forward []zone.Record
+	for _, addr := range addresses(m) {
+		forward = append(forward, zone.Address(m.GetFqdn(), addr))
+		pointer, err := zone.Named(strings.TrimSuffix(zone.ReverseName(addr), "."), zone.TypePTR, m.GetFqdn())
+		if err != nil {
+			return err
+		}
+		n.add(pointer)
+	}
+	n.add(forward...)
+	return nil
+}
+
+// addShared adds a pool's shared names. The desired state has only the aliases of the machine's own pool; others are forwarded.
+func (n *names) addShared(state *desired.State, pool string, sharers []*agentv1.Member) {
+	if len(sharers) == 0 {
+		return
+	}
+	_, domain, ok := strings.Cut(sharers[0].GetFqdn(), ".")
+	if !ok {
+		return
+	}
+	labels := []string{pool}
+	if pool == state.Machine.GetPool() {
+		labels = append(labels, state.Pool.GetAliases()...)
+	}
+	var addrs [][]netip.Addr
+	for _, m := range sharers {
+		addrs = append(addrs, addresses(m))
+	}
+	for _, label := range labels {
+		n.add(zone.Shared(label+"."+domain, slices.Values(addrs))...)
+	}
+}
+
+// add adds the records of one name, if there are any.
+func (n *names) add(records ...zone.Record) {
+	if len(records) > 0 {
+		*n = append(*n, zone.Change{Name: records[0].Name, Records: records})
+	}
+}
+
+// addresses returns a member's distinct addresses.
+func addresses(m *agentv1.Member) []netip.Addr {
+	var addrs []netip.Addr
+	for _, text := range slices.Concat([]string{m.GetAddress()}, m.GetFurtherAddresses()) {
+		if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(addrs, addr.Unmap()) {
+			addrs = append(addrs, addr.Unmap())
+		}
+	}
+	return addrs
+}
+
+// sharersOf returns the ready members that a pool's shared names list, ranked as on the servers.
+func sharersOf(members []*agentv1.Member) (sharers []*agentv1.Member) {
+	worst := uint64(math.MaxUint64)
+	for _, m := range members {
+		if !m.GetReady() || zone.Rank(m.GetName()) > worst {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(sharers, m, byRank)
+		if sharers = slices.Insert(sharers, at, m); len(sharers) > zone.MaxShared {
+			sharers = slices.Delete(sharers, zone.MaxShared, len(sharers))
+			worst = zone.Rank(sharers[zone.MaxShared-1].GetName())
+		}
+	}
+	return sharers
+}
+
+// shares reports whether a member is among the sharers, or belongs there.
+func shares(m *agentv1.Member, sharers []*agentv1.Member) bool {
+	return m.GetReady() && (len(sharers) < zone.MaxShared || byRank(m, sharers[len(sharers)-1]) <= 0)
+}
+
+func byRank(a, b *agentv1.Member) int {
+	if order := cmp.Compare(zone.Rank(a.GetName()), zone.Rank(b.GetName())); order != 0 {
+		return order
+	}
+	return cmp.Compare(a.GetName(), b.GetName())
+}
