@@ -119,20 +119,30 @@ func enclosing(domains []string, name string) string {
 	return ""
 }
 
-// usedNames returns the forward and reverse names of this machine and of those that its desired state refers to, sorted.
+// usedNames returns the forward and reverse names that this machine uses, sorted. Its own name and the reverse zones of its network stand
+// for its neighbours, so that the result stays the same as they come and go. Only members in another domain or network add to it.
 func usedNames(s *desired.State) []string {
-	var names []string
-	add := func(fqdn, address string) {
-		names = append(names, fqdn)
-		if a, err := netip.ParseAddr(address); err == nil {
-			names = append(names, strings.TrimSuffix(zone.ReverseName(a), "."))
+	names := []string{s.Machine.GetFqdn()}
+	network, err := netip.ParsePrefix(s.Machine.GetCidr())
+	if err == nil {
+		names = append(names, zone.ReverseZones(network)...)
+	}
+	addAddress := func(address string) {
+		if a, err := netip.ParseAddr(address); err == nil && !network.Contains(a) {
+			names = append(names, zone.ReverseName(a))
 		}
 	}
-	add(s.Machine.GetFqdn(), s.Machine.GetAddress())
+	addAddress(s.Machine.GetAddress())
 	for _, members := range s.Members {
 		for _, m := range members {
-			add(m.GetFqdn(), m.GetAddress())
+			if _, domain, _ := strings.Cut(m.GetFqdn(), "."); domain != s.Machine.GetDomain() {
+				names = append(names, m.GetFqdn())
+			}
+			addAddress(m.GetAddress())
 		}
+	}
+	for i, name := range names {
+		names[i] = strings.TrimSuffix(name, ".")
 	}
 	slices.Sort(names)
 	return names

@@ -85,3 +85,16 @@ func TestBootRoutesEveryZone(t *testing.T) {
 		t.Error("a zone that systemd-resolved read at its start wants a restart")
 	}
 }
+
+func TestNeighboursDoNotDecideWhichZonesAreUsed(t *testing.T) {
+	s := &desired.State{Machine: &agentv1.MachineComponent{
+		Fqdn: "web-1.example.internal", Domain: "example.internal", Address: "10.0.0.2", Cidr: "10.0.0.0/23",
+	}}
+	want := []string{"0.0.10.in-addr.arpa", "1.0.10.in-addr.arpa", "web-1.example.internal"}
+	for _, members := range [][]*agentv1.Member{nil, {{Fqdn: "web-2.example.internal", Address: "10.0.1.3"}}} {
+		s.Members = map[string][]*agentv1.Member{"web": members}
+		if got := usedNames(s); !slices.Equal(got, want) {
+			t.Errorf("with %v: uses %v, want %v", members, got, want)
+		}
+	}
+}
