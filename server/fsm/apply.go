@@ -114,6 +114,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.beginLaunch(kind.BeginLaunch)
 	case *raftlogv1.Command_SetPhase:
 		return a.setPhase(kind.SetPhase)
+	case *raftlogv1.Command_RecordProven:
+		return a.recordProven(kind.RecordProven)
 	case *raftlogv1.Command_BindKey:
 		return a.bindKey(kind.BindKey)
 	case *raftlogv1.Command_Quarantine:

@@ -81,6 +81,28 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	return nil
 }
 
+// recordProven records a proven generation on those of the named machines that are ready and in the pool. They keep their diagnosis.
+func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
+	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
+		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
+	}
+	ready := []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY}
+	for _, id := range c.GetMachines() {
+		m := a.Machine(id)
+		s := m.GetStatus()
+		if s.GetPhase() != ready[0] || m.GetSpec().GetPool() != c.GetPool() {
+			continue
+		}
+		if err := a.setPhase(&raftlogv1.SetPhase{
+			Id: id, From: ready, To: ready[0], Reason: c.GetReason(), ProvenGeneration: c.GetGeneration(),
+			Failure: s.GetFailure(), Warnings: s.GetWarnings(), StillServes: s.GetStillServes(),
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
 func (a *applier) markServed(m *provisionrv1.Machine) {
 	slot := a.Slot(m.GetSpec().GetSlot())

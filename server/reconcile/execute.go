@@ -103,6 +103,10 @@ func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: &raftlogv1.RecordNotice{Id: a.Machine, Notice: a.Notice}}}, nil
 	case planner.Move, planner.Fail, planner.Identify:
 		return phaseCommand(a.Phase), nil
+	case planner.RecordProven:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordProven{RecordProven: &raftlogv1.RecordProven{
+			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines, Reason: a.Reason,
+		}}}, nil
 	case planner.Release:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
 			Pool: a.Pool, Generation: a.Generation, Machines: a.Machines,

@@ -95,7 +95,7 @@ func (t *term) run(ctx context.Context) error {
 		}
 		t.pendingEvents = nil
 		t.queue = newQueue(snapshot, start)
-		wake = t.dispatch(ctx, actions, wake)
+		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
 		settled, ok := t.pause(ctx, timer, max(restBetweenPlans, 2*time.Since(start)), wake)
 		if !ok {
 			return ctx.Err()

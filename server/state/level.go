@@ -50,6 +50,8 @@ const (
 	LevelOutput = 6
 	// LevelRunDetails stores the warnings of a run's steps.
 	LevelRunDetails = 6
+	// LevelProvenTogether records a proven generation for many machines in one command.
+	LevelProvenTogether = 6
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

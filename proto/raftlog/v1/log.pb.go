@@ -209,6 +209,7 @@ type Command struct {
 	//	*Command_PinImage
 	//	*Command_HoldMachine
 	//	*Command_SteerWorkflow
+	//	*Command_RecordProven
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -723,6 +724,15 @@ func (x *Command) GetSteerWorkflow() *SteerWorkflow {
 	return nil
 }
 
+func (x *Command) GetRecordProven() *RecordProven {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordProven); ok {
+			return x.RecordProven
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -949,6 +959,10 @@ type Command_SteerWorkflow struct {
 	SteerWorkflow *SteerWorkflow `protobuf:"bytes,83,opt,name=steer_workflow,json=steerWorkflow,proto3,oneof"`
 }
 
+type Command_RecordProven struct {
+	RecordProven *RecordProven `protobuf:"bytes,84,opt,name=record_proven,json=recordProven,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -1052,6 +1066,8 @@ func (*Command_PinImage) isCommand_Kind() {}
 func (*Command_HoldMachine) isCommand_Kind() {}
 
 func (*Command_SteerWorkflow) isCommand_Kind() {}
+
+func (*Command_RecordProven) isCommand_Kind() {}
 
 // Precondition requires that an object exists or, with absent, that it does not.
 type Precondition struct {
@@ -3402,6 +3418,77 @@ func (x *SetPhase) GetStillServes() bool {
 	return false
 }
 
+// RecordProven records that ready machines have proven a generation of their pool. It skips machines that are not ready.
+type RecordProven struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// At most 2,000 machine IDs.
+	Machines []string `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	// Replaces the reason in each machine's status.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordProven) Reset() {
+	*x = RecordProven{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordProven) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordProven) ProtoMessage() {}
+
+func (x *RecordProven) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
+func (*RecordProven) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *RecordProven) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *RecordProven) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RecordProven) GetMachines() []string {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+func (x *RecordProven) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // BindKey binds the machine to the key that first used its token. A second key quarantines the machine.
 type BindKey struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -3415,7 +3502,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3427,7 +3514,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3440,7 +3527,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BindKey) GetId() string {
@@ -3481,7 +3568,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3580,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3593,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Quarantine) GetId() string {
@@ -3533,7 +3620,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3632,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3645,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -3592,7 +3679,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3691,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3704,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -3671,7 +3758,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3683,7 +3770,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3696,7 +3783,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -3727,7 +3814,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3739,7 +3826,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3752,7 +3839,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Authority) GetId() string {
@@ -3806,7 +3893,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +3905,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +3918,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -3859,7 +3946,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +3958,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +3971,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -3935,7 +4022,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4034,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4047,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -3994,7 +4081,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4093,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4106,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -4040,7 +4127,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4139,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4152,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -4088,7 +4175,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4100,7 +4187,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4113,7 +4200,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -4151,7 +4238,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4250,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4263,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -4220,7 +4307,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4319,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4332,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4285,7 +4372,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4297,7 +4384,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4310,7 +4397,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -4331,7 +4418,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4343,7 +4430,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4356,7 +4443,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -4389,7 +4476,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4488,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4501,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -4438,7 +4525,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4537,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4550,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Revocation) GetId() string {
@@ -4496,7 +4583,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4595,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4608,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -4542,7 +4629,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4641,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4654,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -4594,7 +4681,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4693,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4706,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -4640,7 +4727,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +4739,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +4752,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BootStage) GetId() string {
@@ -4704,7 +4791,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4716,7 +4803,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4729,7 +4816,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -4904,7 +4991,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +5003,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5016,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -4962,7 +5049,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5061,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5074,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -5065,7 +5152,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xe6\x1d\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xad\x1e\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -5132,7 +5219,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x12I\n" +
 	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12S\n" +
 	"\fhold_machine\x18R \x01(\v2\x17.raftlog.v1.HoldMachineB\x15\xb0\xed\x18\x06\xea\xf1\x18\rmachines/{id}H\x00R\vholdMachine\x12`\n" +
-	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x1c\xb0\xed\x18\x06\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12C\n" +
+	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x1c\xb0\xed\x18\x06\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12E\n" +
+	"\rrecord_proven\x18T \x01(\v2\x18.raftlog.v1.RecordProvenB\x04\xb0\xed\x18\x06H\x00R\frecordProven\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
 	"\x04kind\"\x82\x01\n" +
@@ -5321,7 +5409,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ain_turn\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06inTurn\x126\n" +
 	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
 	"\bwarnings\x18\x0e \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
-	"\fstill_serves\x18\x0f \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\"\x8b\x01\n" +
+	"\fstill_serves\x18\x0f \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\"v\n" +
+	"\fRecordProven\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x1a\n" +
+	"\bmachines\x18\x03 \x03(\tR\bmachines\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x8b\x01\n" +
 	"\aBindKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12'\n" +
@@ -5455,7 +5550,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 	return file_raftlog_v1_log_proto_rawDescData
 }
 
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                     // 0: raftlog.v1.Entry
 	(*Request)(nil),                   // 1: raftlog.v1.Request
@@ -5495,66 +5590,67 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*SteerRun)(nil),                  // 35: raftlog.v1.SteerRun
 	(*BeginLaunch)(nil),               // 36: raftlog.v1.BeginLaunch
 	(*SetPhase)(nil),                  // 37: raftlog.v1.SetPhase
-	(*BindKey)(nil),                   // 38: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 39: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 40: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 41: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 42: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 43: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 44: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 45: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 46: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 47: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 48: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 49: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 50: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 51: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 52: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 53: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 54: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 55: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 56: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 57: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 58: raftlog.v1.ForgetMachine
-	(*BootStage)(nil),                 // 59: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 60: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 61: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 62: raftlog.v1.AppliedRequest
-	nil,                               // 63: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 64: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 65: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 66: provisionr.v1.Caller
-	(*v1.Version)(nil),                // 67: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 68: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 69: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 70: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 71: provisionr.v1.Member
-	(*v1.PinnedImage)(nil),            // 72: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 73: provisionr.v1.Undo
-	(*v1.Notice)(nil),                 // 74: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 75: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 76: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 77: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 78: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 79: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 80: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 81: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 82: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 83: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 84: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 85: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 86: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 87: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 88: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 89: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 90: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),              // 91: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 92: google.protobuf.FieldOptions
+	(*RecordProven)(nil),              // 38: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 39: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 40: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 41: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 42: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 43: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 44: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 45: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 46: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 47: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 48: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 49: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 50: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 51: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 52: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 53: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 54: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 55: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 56: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 57: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 58: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 59: raftlog.v1.ForgetMachine
+	(*BootStage)(nil),                 // 60: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 61: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 62: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 63: raftlog.v1.AppliedRequest
+	nil,                               // 64: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 65: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 66: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 67: provisionr.v1.Caller
+	(*v1.Version)(nil),                // 68: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 69: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 70: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 71: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 72: provisionr.v1.Member
+	(*v1.PinnedImage)(nil),            // 73: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 74: provisionr.v1.Undo
+	(*v1.Notice)(nil),                 // 75: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 76: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 77: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 78: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 79: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 80: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 81: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 82: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 83: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 84: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 85: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 86: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 87: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 88: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 89: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 90: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 91: provisionr.v1.ZoneKey
+	(*v1.JobStatus)(nil),              // 92: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 93: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	1,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	65,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	66,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	66,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	67,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	2,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	5,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	6,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -5565,26 +5661,26 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	15,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
 	36,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
 	37,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	38,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	39,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	40,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	41,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	42,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	44,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	46,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	52,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	53,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	54,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	57,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	58,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	59,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	39,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	40,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	41,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	42,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	43,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	45,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	47,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	53,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	54,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	55,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	58,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	59,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	60,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	16,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
 	17,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
 	19,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	49,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	50,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	47,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	48,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	50,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	51,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	48,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	49,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	9,   // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
 	20,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
 	21,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
@@ -5594,7 +5690,7 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	24,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
 	26,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
 	8,   // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	56,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	57,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
 	4,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
 	30,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
 	33,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
@@ -5608,77 +5704,78 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	11,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
 	25,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
 	31,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	3,   // 56: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	67,  // 57: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	68,  // 58: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	69,  // 59: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	70,  // 60: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	71,  // 61: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	72,  // 62: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	70,  // 63: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	73,  // 64: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	74,  // 65: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	65,  // 66: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	65,  // 67: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	75,  // 68: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	76,  // 69: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	65,  // 70: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	63,  // 71: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	77,  // 72: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	78,  // 73: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	79,  // 74: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	65,  // 75: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	65,  // 76: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	80,  // 77: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	81,  // 78: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	82,  // 79: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	83,  // 80: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	84,  // 81: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	65,  // 82: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	85,  // 83: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	85,  // 84: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	65,  // 85: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	86,  // 86: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	65,  // 87: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	75,  // 88: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	75,  // 89: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	87,  // 90: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	88,  // 91: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	82,  // 92: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	89,  // 93: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	65,  // 94: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	82,  // 95: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	65,  // 96: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	43,  // 97: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	64,  // 98: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	45,  // 99: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	79,  // 100: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	90,  // 101: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	90,  // 102: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	79,  // 103: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	65,  // 104: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	65,  // 105: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	51,  // 106: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	65,  // 107: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	55,  // 108: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	61,  // 109: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	69,  // 110: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	70,  // 111: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	88,  // 112: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	43,  // 113: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	45,  // 114: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	51,  // 115: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	62,  // 116: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	55,  // 117: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	67,  // 118: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	67,  // 119: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	91,  // 120: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	92,  // 121: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	121, // [121:122] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	38,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	3,   // 57: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	68,  // 58: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	69,  // 59: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	70,  // 60: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	71,  // 61: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	72,  // 62: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	73,  // 63: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	71,  // 64: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	74,  // 65: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	75,  // 66: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	66,  // 67: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	66,  // 68: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	76,  // 69: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	77,  // 70: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	66,  // 71: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	64,  // 72: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	78,  // 73: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	79,  // 74: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	80,  // 75: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	66,  // 76: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	66,  // 77: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	81,  // 78: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	82,  // 79: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	83,  // 80: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	84,  // 81: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	85,  // 82: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	66,  // 83: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	86,  // 84: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	86,  // 85: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	66,  // 86: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	87,  // 87: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	66,  // 88: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	76,  // 89: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	76,  // 90: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	88,  // 91: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	89,  // 92: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	83,  // 93: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	90,  // 94: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	66,  // 95: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	83,  // 96: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	66,  // 97: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	44,  // 98: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	65,  // 99: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	46,  // 100: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	80,  // 101: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	91,  // 102: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	91,  // 103: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	80,  // 104: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	66,  // 105: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	66,  // 106: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	52,  // 107: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	66,  // 108: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	56,  // 109: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	62,  // 110: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	70,  // 111: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	71,  // 112: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	89,  // 113: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	44,  // 114: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	46,  // 115: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	52,  // 116: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	63,  // 117: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	56,  // 118: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	68,  // 119: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	68,  // 120: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	92,  // 121: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	93,  // 122: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	122, // [122:123] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -5739,10 +5836,11 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_PinImage)(nil),
 		(*Command_HoldMachine)(nil),
 		(*Command_SteerWorkflow)(nil),
+		(*Command_RecordProven)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_raftlog_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[60].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[61].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -5760,7 +5858,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

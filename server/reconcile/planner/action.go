@@ -29,6 +29,8 @@ const (
 	Launch Op = "launch"
 	// Move changes a phase: Machine, Phase.
 	Move Op = "move"
+	// RecordProven records a generation as proven on ready machines: Pool, Generation, Machines, Reason, and Index to number the parts.
+	RecordProven Op = "record proven"
 	// Fail moves to failed and keeps the console as evidence: Machine, Provider, ProviderID, Phase.
 	Fail Op = "fail"
 	// Terminate deletes the machine at the provider: Machine, Provider, ProviderID.
@@ -122,6 +124,8 @@ func (a Action) Key() string {
 	switch a.Op {
 	case Create, HandOver:
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
+	case RecordProven:
+		return fmt.Sprintf("proven/%s/%d/%d", a.Pool, a.Generation, a.Index)
 	case Notice, Identify, Knock, EndHold:
 		return string(a.Op) + "/" + a.Machine
 	case EnsureFirewall, DeleteFirewall:
@@ -147,6 +151,8 @@ func (a Action) String() string {
 		return fmt.Sprintf("create %s-%d", a.Pool, a.Index)
 	case HandOver:
 		return fmt.Sprintf("hand over %s-%d to %s: %s", a.Pool, a.Index, a.Heir, a.Reason)
+	case RecordProven:
+		return fmt.Sprintf("record generation %d of %s as proven on %d machines", a.Generation, a.Pool, len(a.Machines))
 	case Prune:
 		return fmt.Sprintf("prune %s to %s", a.Machine, a.ProviderID)
 	case Identify:

@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func recordProven(pool string, generation uint64, machines ...string) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordProven{RecordProven: &raftlogv1.RecordProven{
+		Pool: pool, Generation: generation, Machines: machines, Reason: "proven",
+	}}}
+}
+
+func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
+	warned := func() *raftlogv1.Command {
+		c := move("m-1", ready, ready)
+		c.GetSetPhase().Warnings = []*provisionrv1.Failure{{Kind: provisionrv1.FailureKind_FAILURE_KIND_DISK, Subject: "disk/root"}}
+		return c
+	}
+	single, together := initialised(t), initialised(t)
+	for _, w := range []*world{single, together} {
+		w.must(put(pool("zk", 2), pool("other", 1)))
+		w.serving("m-1", "zk", 1)
+		w.serving("m-2", "zk", 2)
+		w.serving("m-3", "other", 1)
+		w.must(warned())
+		w.must(move("m-2", degraded, ready))
+	}
+	c := warned()
+	c.GetSetPhase().ProvenGeneration, c.GetSetPhase().Reason = 1, "proven"
+	single.must(c)
+	together.must(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
+
+	if !together.store.Read().Slot("zk-1").GetServed() {
+		t.Error("the slot has not served")
+	}
+	if string(together.snapshot()) != string(single.snapshot()) {
+		t.Errorf("the states differ; m-1 (-want +got):\n%s",
+			cmp.Diff(single.store.Read().Machine("m-1"), together.store.Read().Machine("m-1"), protocmp.Transform()))
+	}
+}
+
+func TestRecordProvenIsBounded(t *testing.T) {
+	w := serve(t)
+	w.refuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
+	w.refuse(errs.Invalid, recordProven("zk", 0, "m-1"))
+}

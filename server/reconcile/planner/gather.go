@@ -1,0 +1,55 @@
+package planner
+
+import (
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Gather replaces the moves that only record a proven generation by few actions of kind [RecordProven], where the feature level allows it.
+// The actions must have been planned from s. A machine that has another action too keeps its move, so that the two still take turns.
+func Gather(s *state.Snapshot, actions []Action) []Action {
+	if s.FeatureLevel() < state.LevelProvenTogether {
+		return actions
+	}
+	planned := map[string]int{}
+	for _, a := range actions {
+		planned[a.Machine]++
+	}
+	type target struct {
+		pool       string
+		generation uint64
+	}
+	var rest []Action
+	var targets []target
+	machines := map[target][]string{}
+	for _, a := range actions {
+		if a.Phase.GetProvenGeneration() == 0 || planned[a.Machine] > 1 || !onlyProves(a, s.Machine(a.Machine)) {
+			rest = append(rest, a)
+			continue
+		}
+		t := target{s.Machine(a.Machine).GetSpec().GetPool(), a.Phase.GetProvenGeneration()}
+		if machines[t] == nil {
+			targets = append(targets, t)
+		}
+		machines[t] = append(machines[t], a.Machine)
+	}
+	// These come first, because each stands for many.
+	var gathered []Action
+	for _, t := range targets {
+		for i, part := range slices.Collect(slices.Chunk(machines[t], state.MaxProvenTogether)) {
+			gathered = append(gathered, Action{
+				Op: RecordProven, Pool: t.pool, Generation: t.generation, Index: uint32(i), Machines: part, Reason: allProven,
+			})
+		}
+	}
+	return append(gathered, rest...)
+}
+
+// onlyProves reports whether an action of [planner.markReady] leaves a machine's phase and diagnosis as they are.
+func onlyProves(a Action, m *provisionrv1.Machine) bool {
+	set := a.Phase
+	return m.GetStatus().GetPhase() == ready && set.GetReason() == allProven &&
+		stored(m).equal(diagnosis{set.GetFailure(), set.GetWarnings(), set.GetStillServes()})
+}

@@ -1,0 +1,65 @@
+package planner
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// provingMoves returns a state with so many ready machines, and for each the move that records generation 2.
+func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []Action) {
+	store := state.New()
+	tx := store.Begin()
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level})
+	var actions []Action
+	for i := range machines {
+		m := &provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprint("m-", i)}, Spec: &provisionrv1.MachineSpec{Pool: "web"},
+			Status: &provisionrv1.MachineStatus{Phase: ready},
+		}
+		tx.Put(m)
+		set := SetPhase(m, ready, allProven, time.Time{})
+		set.ProvenGeneration = 2
+		actions = append(actions, Action{Op: Move, Machine: set.GetId(), Phase: set})
+	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	return store.Read(), actions
+}
+
+func TestGatherKeepsMovesThatDoMore(t *testing.T) {
+	s, actions := provingMoves(t, state.LevelProvenTogether, 5)
+	actions[1].Phase.Warnings = []*provisionrv1.Failure{{Subject: "disk/root"}}
+	actions[2].Phase.ProvenGeneration = 3
+	var got []string
+	for _, a := range Gather(s, append(actions, Action{Op: Reboot, Machine: "m-3", Reason: "asked"})) {
+		got = append(got, a.String())
+	}
+	want := []string{
+		"record generation 2 of web as proven on 2 machines", "record generation 3 of web as proven on 1 machines",
+		"move m-1 to ready: " + allProven, "move m-3 to ready: " + allProven, "reboot m-3: asked",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("actions (-want +got):\n%s", diff)
+	}
+}
+
+func TestGatherFillsCommands(t *testing.T) {
+	got := Gather(provingMoves(t, state.LevelProvenTogether, state.MaxProvenTogether+1))
+	if len(got) != 2 || len(got[0].Machines) != state.MaxProvenTogether || len(got[1].Machines) != 1 || got[0].Key() == got[1].Key() {
+		t.Errorf("got %d actions, want a full one and one for the rest, which can run together", len(got))
+	}
+}
+
+func TestGatherWaitsForItsLevel(t *testing.T) {
+	if got := Gather(provingMoves(t, state.LevelProvenTogether-1, 2)); len(got) != 2 || got[0].Op != Move {
+		t.Errorf("got %v, want two moves", got)
+	}
+}
