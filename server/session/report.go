@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -27,7 +28,7 @@ const (
 	maxProofs = 4096
 	maxEvents = 64
 	// maxCommits is how many reports are committed at a time; they share log entries.
-	maxCommits = 64
+	maxCommits = 256
 	// maxText bounds an event's text, in bytes.
 	maxText = 1024
 	// maxFact bounds a text among the facts, in bytes.
@@ -41,6 +42,9 @@ const (
 
 // retryReports is how long to wait after reports could not be committed.
 const retryReports = time.Second
+
+// holdFor is how long a report waits for the proofs that follow it, so that a change costs one command instead of two.
+const holdFor = 3 * time.Second
 
 // reports buffers agents' reports until they are committed, merged into one per session.
 type reports struct {
@@ -59,6 +63,8 @@ type report struct {
 	dropped  int
 	// facts are the newest that the agent has reported in its session, or nil.
 	facts *provisionrv1.Facts
+	// heldUntil is when it is committed even if no other report has followed. It is zero for most.
+	heldUntil time.Time
 }
 
 type proofKey struct{ machine, assumption string }
@@ -82,13 +88,40 @@ func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 		s.facts = factsOf(in.GetFacts())
 	}
 	fresh.facts = s.facts
+	hold := awaitsProofs(in, s.proven) && len(fresh.events)+fresh.dropped == 0
+	if s.proven = nil; uneventful(in) && bytes.Equal(in.GetProvenHash(), in.GetDesiredHash()) {
+		s.proven = in.GetProvenHash()
+	}
 	r.mu.Lock()
 	if old := r.pending[s.machine]; old != nil {
-		fresh = merge(old, fresh)
+		fresh, hold = merge(old, fresh), false
+	}
+	if hold {
+		fresh.heldUntil = time.Now().Add(holdFor)
 	}
 	r.pending[s.machine] = fresh
 	r.mu.Unlock()
+	if hold {
+		// The agent sends nothing more until then. Nothing can be lost: the report is only a status, which each new session repeats.
+		s.acknowledge(in.GetSequence())
+	}
 	r.signal()
+}
+
+// uneventful reports whether an agent has converged, and has nothing to say about it.
+func uneventful(in *agentv1.Report) bool {
+	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && len(in.GetInterrupts()) == 0
+}
+
+// awaitsProofs reports whether a report only says that a machine has gone from the proven state to another, whose proofs are to follow.
+// Until it is committed, the machine looks as if it had not finished the change.
+func awaitsProofs(in *agentv1.Report, proven []byte) bool {
+	movedOn := len(proven) > 0 && bytes.Equal(in.GetProvenHash(), proven) && !bytes.Equal(in.GetDesiredHash(), proven)
+	return movedOn && uneventful(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
+}
+
+func (s *session) acknowledge(sequence uint64) {
+	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ReportAck{ReportAck: &agentv1.ReportAck{Sequence: sequence}}})
 }
 
 // merge puts a newer report over an older one. Both are consumed.
@@ -124,16 +157,15 @@ func (r *report) addEvent(e *provisionrv1.Event) {
 	r.events = append(r.events, e)
 }
 
-// takeAllowed removes and returns the reports that the rate limit allows. The others stay pending.
+// takeAllowed removes and returns the reports that are not held and that the rate limit allows. The others stay pending.
 func (r *reports) takeAllowed(within *rateLimit) (taken map[string]*report, left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	taken = r.pending
-	r.pending = map[string]*report{}
-	for id, pending := range taken {
-		if !within.allow(id) {
-			r.pending[id] = pending
-			delete(taken, id)
+	taken, now := map[string]*report{}, time.Now()
+	for id, pending := range r.pending {
+		if !pending.heldUntil.After(now) && within.allow(id) {
+			taken[id] = pending
+			delete(r.pending, id)
 		}
 	}
 	return taken, len(r.pending) > 0
@@ -177,7 +209,7 @@ func (h *Hub) commitReports(ctx context.Context) {
 			wait = retryReports
 			h.reports.signal()
 		} else if left {
-			// Retry the throttled reports later, without delaying the others.
+			// Retry the held and throttled reports later, without delaying the others.
 			time.AfterFunc(retryReports, h.reports.signal)
 		}
 	}
@@ -238,7 +270,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		h.reports.putBack(r)
 		return err
 	}
-	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ReportAck{ReportAck: &agentv1.ReportAck{Sequence: r.sequence}}})
+	s.acknowledge(r.sequence)
 	return nil
 }
 

@@ -42,6 +42,8 @@ type session struct {
 	out  outbox
 	// facts are the agent's latest facts. Only the receiving goroutine uses them.
 	facts *provisionrv1.Facts
+	// proven is the hash of the state that the agent's latest report showed as applied and proven, or nil. The same goroutine uses it.
+	proven []byte
 	// committed has the time in the last status that this session committed, and in later ones whose outcome is unknown. Once the state
 	// has had another status, overwritten is set. Only commitReports uses them.
 	committed   []time.Time

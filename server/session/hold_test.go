@@ -1,0 +1,82 @@
+package session
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// afterChange runs f once an agent that had proven one state has reported that it converged to the next, as edit leaves that report.
+// commands counts what has been committed since.
+func afterChange(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *session, commands func(after time.Duration) uint64)) {
+	synctest.Test(t, func(t *testing.T) {
+		log, s, _ := sessionAtFollower(t)
+		h := log.hub
+		h.reports.add(s, &agentv1.Report{Sequence: 1, Converged: true, DesiredHash: []byte{1}, ProvenHash: []byte{1}}, h.eventLimit)
+		time.Sleep(time.Second)
+		before := log.store.Read().Version().GetIndex()
+		converged := &agentv1.Report{
+			Sequence: 2, Converged: true, DesiredHash: []byte{2}, ProvenHash: []byte{1}, Changes: []*agentv1.ResourceChange{{Resource: "file/a"}},
+		}
+		edit(converged)
+		h.reports.add(s, converged, h.eventLimit)
+		f(h, s, func(after time.Duration) uint64 {
+			time.Sleep(after)
+			return log.store.Read().Version().GetIndex() - before
+		})
+	})
+}
+
+func TestConvergedWaitsForItsProofs(t *testing.T) {
+	afterChange(t, func(*agentv1.Report) {}, func(h *Hub, s *session, commands func(time.Duration) uint64) {
+		if got := commands(time.Second); got != 0 {
+			t.Errorf("%d commands before the proofs, want 0", got)
+		}
+		h.reports.add(s, &agentv1.Report{Sequence: 3, Converged: true, DesiredHash: []byte{2}, ProvenHash: []byte{2}}, h.eventLimit)
+		if soon, late := commands(100*time.Millisecond), commands(2*holdFor); soon != 1 || late != 1 {
+			t.Errorf("%d commands with the proofs and %d in all, want 1", soon, late)
+		}
+	})
+}
+
+func TestConvergedDoesNotWaitForEver(t *testing.T) {
+	afterChange(t, func(*agentv1.Report) {}, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+		if got := commands(holdFor + 2*retryReports); got != 1 {
+			t.Errorf("%d commands, want 1", got)
+		}
+	})
+}
+
+func TestNewsIsNotHeld(t *testing.T) {
+	for name, edit := range map[string]func(*agentv1.Report){
+		"failure":   func(r *agentv1.Report) { r.Converged, r.Failed = false, true },
+		"interrupt": func(r *agentv1.Report) { r.Interrupts = []string{"restart app"} },
+		"message":   func(r *agentv1.Report) { r.Message = "the clock is off" },
+		"event":     func(r *agentv1.Report) { r.Changes[0].Drift = true },
+		"proof":     func(r *agentv1.Report) { r.Proofs = []*agentv1.Proof{{Assumption: "clock"}} },
+		"facts":     func(r *agentv1.Report) { r.Facts = &agentv1.Facts{} },
+		"restart":   func(r *agentv1.Report) { r.StartedServices = true },
+		"unsettled": func(r *agentv1.Report) { r.DesiredHash, r.ProvenHash = []byte{1}, []byte{} },
+	} {
+		afterChange(t, edit, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+			if got := commands(100 * time.Millisecond); got != 1 {
+				t.Errorf("%s: %d commands, want 1", name, got)
+			}
+		})
+	}
+}
+
+func TestHeldReportIsAcknowledged(t *testing.T) {
+	m := start(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	a.mustConnect(m)
+	for _, n := range []byte{1, 2} {
+		a.say(reportMessage(&agentv1.Report{Sequence: uint64(n), Converged: true, DesiredHash: []byte{n}, ProvenHash: []byte{1}}))
+		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == uint64(n) })
+	}
+	if got := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetDesiredHash(); got != "01" {
+		t.Errorf("the stored hash is %q at the second acknowledgement, want the first: the agent cannot send its proofs before", got)
+	}
+}
