@@ -1,6 +1,6 @@
 // Package consensus replicates the log of requests with Raft (hashicorp/raft) and runs the FSM on it.
 //
-// Writes may begin at any member: [Node.Propose] commits them on the leader, or forwards them to it, and repeats them at
+// Writes may begin at any member: [Node.Propose] batches them on the leader, or forwards them to it, and repeats them at
 // the next leader when one is lost; request ids make that safe. An answered write is on the disks of a majority.
 //
 // Reads use the local state. [Node.Sync] first waits for the leader's commit index; with confirmed leadership, that is linearizable.

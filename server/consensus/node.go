@@ -39,8 +39,10 @@ type Node struct {
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
-	// queued bounds the bytes of the entries that wait for their result. inFlight counts those that Raft has; a restore takes all of it.
-	queued, inFlight *semaphore.Weighted
+	// proposals wait for an entry. It never fills, because queued bounds those that wait for their result.
+	proposals chan *proposal
+	// appending is held while Raft has an entry of proposals, and by a restore.
+	queued, appending *semaphore.Weighted
 
 	// ctx ends when the node closes. It bounds the callbacks that Raft makes without a context.
 	ctx        context.Context
@@ -101,7 +103,7 @@ func (n *Node) start() error {
 	conf.NoLegacyTelemetry = true
 
 	n.leading = newLeading(n)
-	n.queued, n.inFlight = semaphore.NewWeighted(maxQueuedBytes), semaphore.NewWeighted(maxInFlight)
+	n.proposals, n.queued, n.appending = make(chan *proposal, maxQueued), semaphore.NewWeighted(maxQueuedBytes), semaphore.NewWeighted(1)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
 	heartbeats := newHeartbeatGate(n)
@@ -127,6 +129,7 @@ func (n *Node) start() error {
 	n.background.Go(func() { n.leading.trackChanges(notify, observed) })
 	n.background.Go(func() { n.transport.run(n.ctx, n.receive) })
 	n.background.Go(heartbeats.run)
+	n.background.Go(n.appendProposals)
 	n.background.Go(n.detectLeaderCrash)
 	n.background.Go(n.manageVotes)
 	n.background.Go(n.snapshotEarly)

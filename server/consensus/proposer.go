@@ -19,47 +19,110 @@ import (
 const (
 	// maxRequestBytes bounds one request.
 	maxRequestBytes = 8 << 20
-	// maxQueued entries and maxQueuedBytes wait for their result; more are refused with Exhausted.
+	// maxEntryBytes bounds an entry that several proposals share. A larger proposal goes alone.
+	maxEntryBytes = 1 << 20
+	// maxQueued proposals and maxQueuedBytes wait for their result; more are refused with Exhausted.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
-	// maxInFlight of them are with Raft, which syncs and sends up to 64 entries together.
-	maxInFlight = 128
 	// enqueueTimeout is how long Raft may take to accept an entry.
 	enqueueTimeout = 5 * time.Second
 )
 
-// commit puts requests into the log as one entry, if this member leads, and returns their results. It passes Raft's errors on unwrapped.
+// proposal is the requests of one call, which stay together in one entry.
+type proposal struct {
+	// entry is an encoded entry with just these requests. Protobuf appends repeated fields, so several in a row are one entry too.
+	entry    []byte
+	requests int
+	// abandoned is closed once the caller has given up.
+	abandoned <-chan struct{}
+	// done is closed once results and err are set.
+	done    chan struct{}
+	results []fsm.Result
+	err     error
+}
+
+// weight is what a proposal takes of maxQueuedBytes. Its minimum bounds their number.
+func (p *proposal) weight() int64 { return int64(max(len(p.entry), maxQueuedBytes/maxQueued)) }
+
+// commit puts requests into one entry of the log, if this member leads, and returns their results. It passes Raft's errors on unwrapped.
 func (n *Node) commit(ctx context.Context, requests []*raftlogv1.Request) ([]fsm.Result, error) {
 	data, err := proto.Marshal(&raftlogv1.Entry{Requests: requests})
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot encode the request: %w", err)
 	}
-	size := int64(max(len(data), maxQueuedBytes/maxQueued))
-	if !n.queued.TryAcquire(size) {
+	p := &proposal{entry: data, requests: len(requests), abandoned: ctx.Done(), done: make(chan struct{})}
+	if !n.queued.TryAcquire(p.weight()) {
 		return nil, errs.New(errs.Exhausted, "the leader has too many writes waiting").WithHint("try again later, or with fewer writes at once")
 	}
-	if err := n.inFlight.Acquire(ctx, 1); err != nil {
-		n.queued.Release(size)
-		return nil, err
-	}
-	var results []fsm.Result
-	done := make(chan error, 1)
-	// An entry stays in flight when its caller gives up.
-	go func() {
-		var err error
-		results, err = n.appendEntry(data)
-		n.inFlight.Release(1)
-		n.queued.Release(size)
-		done <- err
-	}()
+	n.proposals <- p
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case err := <-done:
-		if err == nil && len(results) != len(requests) {
-			return nil, raft.ErrRaftShutdown // The FSM has stopped; another leader will answer.
+	case <-n.ctx.Done():
+		return nil, raft.ErrRaftShutdown
+	case <-p.done:
+		return p.results, p.err
+	}
+}
+
+// appendProposals appends one entry at a time until the node closes. Nothing waits for company: the proposals that arrive while an
+// entry is committed share the next one, and with it a sync, a publication of the state and the work of all who watch that.
+func (n *Node) appendProposals() {
+	for next := (*proposal)(nil); ; {
+		if next == nil {
+			select {
+			case <-n.ctx.Done():
+				return
+			case next = <-n.proposals:
+			}
 		}
-		return results, err
+		if n.appending.Acquire(n.ctx, 1) != nil {
+			return
+		}
+		var batch []*proposal
+		if batch, next = n.fill(next); len(batch) > 0 {
+			n.appendBatch(batch)
+		}
+		n.appending.Release(1)
+	}
+}
+
+// fill returns the waiting proposals that fit one entry, starting with p, and the first that does not. It drops abandoned ones.
+func (n *Node) fill(p *proposal) (batch []*proposal, next *proposal) {
+	for requests, size := 0, 0; ; {
+		if len(batch) > 0 && (requests+p.requests > fsm.MaxRequests || size+len(p.entry) > maxEntryBytes) {
+			return batch, p
+		}
+		select {
+		case <-p.abandoned:
+			n.queued.Release(p.weight())
+		default:
+			batch, requests, size = append(batch, p), requests+p.requests, size+len(p.entry)
+		}
+		select {
+		case p = <-n.proposals:
+		default:
+			return batch, nil
+		}
+	}
+}
+
+// appendBatch commits proposals as one entry, and gives each its outcome.
+func (n *Node) appendBatch(batch []*proposal) {
+	data, requests := batch[0].entry, batch[0].requests
+	for _, p := range batch[1:] {
+		data, requests = append(data, p.entry...), requests+p.requests
+	}
+	results, err := n.appendEntry(data)
+	if err == nil && len(results) != requests {
+		err = raft.ErrRaftShutdown // The FSM has stopped; another leader will answer.
+	}
+	for _, p := range batch {
+		if p.err = err; err == nil {
+			p.results, results = results[:p.requests:p.requests], results[p.requests:]
+		}
+		n.queued.Release(p.weight())
+		close(p.done)
 	}
 }
 

@@ -110,10 +110,10 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 
 // replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
-	if err := n.inFlight.Acquire(ctx, maxInFlight); err != nil {
+	if err := n.appending.Acquire(ctx, 1); err != nil {
 		return nil, raftError("restore the snapshot", err)
 	}
-	defer n.inFlight.Release(maxInFlight)
+	defer n.appending.Release(1)
 	if err := n.snapshotting.Acquire(ctx, 1); err != nil {
 		return nil, raftError("restore the snapshot", err)
 	}
