@@ -2,6 +2,7 @@ package tracing
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,7 @@ import (
 )
 
 const (
-	// followPause is the least time between two comparisons of all machines. A shorter phase may count towards the one before.
+	// followPause is the least time between two comparisons of machines. A shorter phase may count towards the one before.
 	followPause = 100 * time.Millisecond
 	// maxTraceAge keeps a machine that is replaced weeks later out of the trace of the pool's last change.
 	maxTraceAge = 24 * time.Hour
@@ -35,7 +36,7 @@ func (t *Tracer) Follow(ctx context.Context) error {
 	for {
 		changed := t.config.Store.Watch(state.TableMachines)
 		now := t.config.Store.Read()
-		for m := range now.Machines() {
+		for m := range writtenMachines(before, now) {
 			if was := before.Machine(m.GetMetadata().GetName()); was != m {
 				t.recordProgress(ctx, now, was.GetStatus(), m)
 			}
@@ -46,6 +47,21 @@ func (t *Tracer) Follow(ctx context.Context) error {
 			return ctx.Err()
 		case <-changed:
 			time.Sleep(followPause)
+		}
+	}
+}
+
+// writtenMachines yields the machines of a snapshot that may differ from those of an earlier one.
+func writtenMachines(before, now *state.Snapshot) iter.Seq[*provisionrv1.Machine] {
+	writes, known := now.Diff(before.Mark())
+	if !known {
+		return now.Machines()
+	}
+	return func(yield func(*provisionrv1.Machine) bool) {
+		for _, w := range writes {
+			if m, ok := w.Row(now).(*provisionrv1.Machine); ok && !yield(m) {
+				return
+			}
 		}
 	}
 }

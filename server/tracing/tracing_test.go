@@ -50,3 +50,25 @@ func TestBadEndpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyWrittenMachinesAreCompared(t *testing.T) {
+	store := state.New()
+	put := func(ids ...string) *state.Snapshot {
+		tx := store.Begin()
+		for _, id := range ids {
+			tx.Put(&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}})
+		}
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		store.Publish()
+		return store.Read()
+	}
+	empty, first, second := store.Read(), put("m-1", "m-2", "m-3"), put("m-2")
+	if got := slices.Collect(writtenMachines(empty, first)); len(got) != 3 {
+		t.Errorf("at first: got %v, want all three", got)
+	}
+	if got := slices.Collect(writtenMachines(first, second)); len(got) != 1 || got[0] != second.Machine("m-2") {
+		t.Errorf("after one write: got %v, want m-2", got)
+	}
+}
