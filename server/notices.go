@@ -4,12 +4,14 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/notify"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 // newWarner parses the notification targets, and logs what is likely to keep one from working.
@@ -33,8 +35,11 @@ func (s *Server) newWarner() (*notify.Warner, error) {
 
 // startNotices tells each target what needs an operator, while this member leads.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
+	rollouts := func(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
+		return why.HaltedOrUnapproved(snapshot, time.Now())
+	}
 	for _, target := range s.warner.Targets {
-		notifier := notify.New(notify.Config{Sender: s.warner.Sender, Target: target, Rollouts: api.Rollouts})
+		notifier := notify.New(notify.Config{Sender: s.warner.Sender, Target: target, Rollouts: rollouts})
 		group.Go(func() error { return s.node.LeaderLoop(ctx, notifier.Run) })
 	}
 }

@@ -11,8 +11,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkInterval is the least time between two checks of the state.
-const checkInterval = time.Second
+const (
+	// checkInterval is the least time between two checks of the state.
+	checkInterval = time.Second
+	// restFactor keeps the description of a stopped rollout, which covers all machines of its pool, to a fiftieth of the time.
+	restFactor = 50
+)
 
 // Notice is one notification.
 type Notice struct {
@@ -60,7 +64,7 @@ type Config struct {
 	Sender
 	// Target has a Notifier of its own, so that a slow target does not delay others.
 	Target Target
-	// Rollouts returns the rollout status of every pool.
+	// Rollouts returns the status of at least those rollouts that need a person.
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
 }
 
@@ -71,6 +75,9 @@ type Notifier struct {
 	told map[string]told
 	// alarms holds what the target knows of each workflow.
 	alarms map[string]alarm
+	// unreachable holds the machines in that phase by ID, as of mark.
+	unreachable map[string]*provisionrv1.Machine
+	mark        state.Mark
 }
 
 // New makes a Notifier.
@@ -81,8 +88,10 @@ func (n *Notifier) Run(ctx context.Context) error {
 	n.recallAlarms(n.config.Store.Read())
 	for {
 		changed := n.config.Store.Watch(state.TablePools, state.TableMachines, state.TableWorkflows)
-		snapshot := n.config.Store.Read()
-		for _, r := range n.config.Rollouts(snapshot) {
+		snapshot, began := n.config.Store.Read(), time.Now()
+		rollouts := n.config.Rollouts(snapshot)
+		rest := min(max(checkInterval, restFactor*time.Since(began)), quietFor)
+		for _, r := range rollouts {
 			if needsPerson(r) {
 				n.notify(ctx, snapshot, r)
 			}
@@ -97,7 +106,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 			return ctx.Err()
 		}
 		select {
-		case <-time.After(checkInterval):
+		case <-time.After(rest):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -27,7 +27,7 @@ type told struct {
 
 // notifySilence sends a notice for each pool whose silent machines have changed in number or in what happens to them next.
 func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) {
-	pools := silentMachines(snapshot)
+	pools := n.silentMachines(snapshot)
 	maps.DeleteFunc(n.told, func(pool string, t told) bool { return pools[pool] == nil && time.Since(t.at) >= quietFor })
 	for _, pool := range slices.Sorted(maps.Keys(pools)) {
 		first := slices.MinFunc(pools[pool], byUrgency)
@@ -43,16 +43,40 @@ func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) 
 
 // silentMachines returns the machines whose agent is silent, by pool. One that was asked to reboot is expected to be, until it is overdue,
 // and so is one that is held.
-func silentMachines(snapshot *state.Snapshot) map[string][]*provisionrv1.Machine {
+func (n *Notifier) silentMachines(snapshot *state.Snapshot) map[string][]*provisionrv1.Machine {
+	n.followUnreachable(snapshot)
 	pools := map[string][]*provisionrv1.Machine{}
-	for m := range snapshot.Machines() {
-		status := m.GetStatus()
-		rebooting := status.GetReboot().GetDeadline().AsTime().After(time.Now())
-		if status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && status.GetFailure() != nil && !rebooting && snapshot.HoldOf(m) == nil {
+	for _, id := range slices.Sorted(maps.Keys(n.unreachable)) {
+		m := n.unreachable[id]
+		rebooting := m.GetStatus().GetReboot().GetDeadline().AsTime().After(time.Now())
+		if m.GetStatus().GetFailure() != nil && !rebooting && snapshot.HoldOf(m) == nil {
 			pools[m.GetSpec().GetPool()] = append(pools[m.GetSpec().GetPool()], m)
 		}
 	}
 	return pools
+}
+
+// followUnreachable brings the unreachable machines up to a snapshot, looking only at those that were written if it can tell which.
+func (n *Notifier) followUnreachable(snapshot *state.Snapshot) {
+	note := func(m *provisionrv1.Machine) {
+		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE {
+			n.unreachable[m.GetMetadata().GetName()] = m
+		}
+	}
+	writes, known := snapshot.Diff(n.mark)
+	if !known || n.unreachable == nil {
+		n.unreachable = map[string]*provisionrv1.Machine{}
+		for m := range snapshot.Machines() {
+			note(m)
+		}
+	}
+	for _, w := range writes {
+		if w.Table == state.TableMachines {
+			delete(n.unreachable, w.Name())
+			note(snapshot.Machine(w.Name()))
+		}
+	}
+	n.mark = snapshot.Mark()
 }
 
 // byUrgency puts the earliest deadline first, and machines without one last.

@@ -44,23 +44,27 @@ func Rollout(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) *pro
 
 // Rollouts describes the rollout of every pool that is not being deleted.
 func Rollouts(snapshot *state.Snapshot, now time.Time) []*provisionrv1.RolloutStatus {
-	var out []*provisionrv1.RolloutStatus
-	history := rolloutHistories(snapshot)
-	for p := range snapshot.Pools() {
-		if p.GetMetadata().GetDeleted() == nil {
-			out = append(out, rolloutStatus(snapshot, p, history, now))
-		}
-	}
-	return out
+	return rolloutsOf(snapshot, now, func(*provisionrv1.Pool) bool { return true })
 }
 
 // RolloutsOfSecret returns the rollouts that have yet to bring a secret's value to all machines of their pools.
-func RolloutsOfSecret(snapshot *state.Snapshot, name string, now time.Time) (rollouts []*provisionrv1.RolloutStatus) {
+func RolloutsOfSecret(snapshot *state.Snapshot, name string, now time.Time) []*provisionrv1.RolloutStatus {
+	return rolloutsOf(snapshot, now, func(p *provisionrv1.Pool) bool {
+		current := snapshot.CurrentRevision(p)
+		return !current.GetProven() && slices.Contains(state.ChangedSecrets(baseline(snapshot, current), current), name)
+	})
+}
+
+// HaltedOrUnapproved returns the rollouts that may need a decision. It looks at no machine of the other pools.
+func HaltedOrUnapproved(snapshot *state.Snapshot, now time.Time) []*provisionrv1.RolloutStatus {
+	return rolloutsOf(snapshot, now, func(p *provisionrv1.Pool) bool { return p.GetRollout().GetHalted() != "" || unapproved(p) })
+}
+
+// rolloutsOf describes the rollouts of the wanted pools, except those that are being deleted.
+func rolloutsOf(snapshot *state.Snapshot, now time.Time, wanted func(*provisionrv1.Pool) bool) (rollouts []*provisionrv1.RolloutStatus) {
 	histories := sync.OnceValue(func() map[string]rolloutHistory { return rolloutHistories(snapshot) })
 	for p := range snapshot.Pools() {
-		current := snapshot.CurrentRevision(p)
-		pending := !current.GetProven() && p.GetMetadata().GetDeleted() == nil
-		if pending && slices.Contains(state.ChangedSecrets(baseline(snapshot, current), current), name) {
+		if p.GetMetadata().GetDeleted() == nil && wanted(p) {
 			rollouts = append(rollouts, rolloutStatus(snapshot, p, histories(), now))
 		}
 	}
@@ -305,12 +309,20 @@ func (e *explainer) explain() {
 
 // AwaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
 func AwaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
-	unapproved := p.GetSpec().GetRollout().GetPause() && r.Settled != r.Generation && p.GetRollout().GetApproved() != r.Generation
+	if !unapproved(p) {
+		return false
+	}
 	underWay := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool {
 		return m.GetWanted() == r.Generation && m.GetState() != machineProven
 	})
 	served := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetProven() != 0 })
-	return unapproved && !underWay && (r.Done > 0 || !served)
+	return !underWay && (r.Done > 0 || !served)
+}
+
+// unapproved reports whether a pool's generation needs an approval to reach all machines.
+func unapproved(p *provisionrv1.Pool) bool {
+	generation := p.GetMetadata().GetGeneration()
+	return p.GetSpec().GetRollout().GetPause() && state.Wanted(p, nil) != generation && p.GetRollout().GetApproved() != generation
 }
 
 // waits explains a rollout by the reason that the leader has published.

@@ -96,3 +96,23 @@ func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestOnlyRolloutsThatMayNeedADecisionAreDescribed(t *testing.T) {
+	tx := state.New().Begin()
+	defer tx.Abort()
+	for name, rollout := range map[string]*provisionrv1.Rollout{
+		"approved": {Settled: 1, Approved: 2}, "asks": {Settled: 1}, "halted": {Settled: 2, Halted: "it fails"}, "settled": {Settled: 2},
+	} {
+		tx.Put(&provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: name, Generation: 2}, Rollout: rollout,
+			Spec: &provisionrv1.PoolSpec{Size: 1, Rollout: &provisionrv1.RolloutPolicy{Pause: true}},
+		})
+	}
+	var got []string
+	for _, r := range HaltedOrUnapproved(&tx.Snapshot, at(1).AsTime()) {
+		got = append(got, fmt.Sprintf("%s %s %v", r.Pool, r.State, r.Asks))
+	}
+	if diff := cmp.Diff([]string{"asks waiting true", "halted halted false"}, got); diff != "" {
+		t.Error(diff)
+	}
+}
