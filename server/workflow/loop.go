@@ -93,14 +93,19 @@ func (l *Loop) Run(ctx context.Context) error {
 	t := &term{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}
 	defer t.workers.Wait()
 	for {
-		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TableMachines, state.TablePools, state.TableSlots, state.TableEvents)
+		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TablePools, state.TableEvents)
+		machines := t.Store.Watch(state.TableMachines, state.TableSlots)
 		var timeout <-chan time.Time
 		if wake := earliest(t.advanceRuns(ctx), t.fireTriggers(ctx)); !wake.IsZero() {
 			timeout = time.After(time.Until(wake))
 		}
+		if !hasActiveRuns(t.Store.Read()) {
+			machines = nil // Triggers follow events and the clock.
+		}
 		sleep(ctx, passInterval)
 		select {
 		case <-changed:
+		case <-machines:
 		case <-t.reported:
 		case <-timeout:
 		case <-ctx.Done():
@@ -109,6 +114,13 @@ func (l *Loop) Run(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+func hasActiveRuns(s *state.Snapshot) bool {
+	for range s.ActiveRuns() {
+		return true
+	}
+	return false
 }
 
 // advanceRuns plans every active run once, and returns when the next pass is due at the latest.
