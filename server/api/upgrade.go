@@ -112,9 +112,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		case rollback != nil && rollback != before:
 			return fail(errs.New(errs.Unavailable, "%s", cmp.Or(rollback.GetFailure().GetCause(), rollback.GetMessage())))
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if next(ctx, changed) != nil {
 			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: the machine rolls back to the old one", timeout).
 				WithHint("`provisionr events` shows the reason once the old agent reconnects"))
 		}
