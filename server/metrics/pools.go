@@ -25,8 +25,7 @@ func (m *Metrics) collectPools(out samples) {
 		if pool.GetMetadata().GetDeleted() == nil {
 			sheet := sheetOf(snapshot, pool, absent)
 			collectPool(out, snapshot, sheet.Pool)
-			collectProofs(out, sheet)
-			collectFailedProofs(out, snapshot, sheet)
+			collectProofs(out, snapshot, sheet)
 			collectFailures(out, sheet)
 			collectHolds(out, sheet)
 		}
@@ -73,12 +72,23 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	}
 }
 
-func collectProofs(out samples, sheet findings.Sheet) {
-	pool := sheet.Pool.GetMetadata().GetName()
-	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(sheet.Holds()), "pool", pool)
-	for result, n := range sheet.Totals(sheet.Machines...) {
+// collectProofs goes over all proofs again only where the totals say that there is something to find.
+func collectProofs(out samples, snapshot *state.Snapshot, sheet findings.Sheet) {
+	pool, totals := sheet.Pool.GetMetadata().GetName(), sheet.Totals(sheet.Machines...)
+	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(totals.Hold() && sheet.Holds()), "pool", pool)
+	for result, n := range totals {
 		out.add("pool_proofs", "Assumptions on machines, by result.", float64(n), "pool", pool, "result", findings.Result(result).String())
 	}
+	if totals[findings.Missing] > 0 {
+		collectMissingProofs(out, sheet)
+	}
+	if totals[findings.Failed] > 0 {
+		collectFailedProofs(out, snapshot, sheet)
+	}
+}
+
+func collectMissingProofs(out samples, sheet findings.Sheet) {
+	pool := sheet.Pool.GetMetadata().GetName()
 	var reported []float64
 	for _, gap := range sheet.Gaps() {
 		if gap.Observed != nil {
