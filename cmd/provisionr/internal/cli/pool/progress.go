@@ -23,6 +23,8 @@ type scene struct {
 	machines []*provisionrv1.Machine
 	// rollouts is empty if the servers are too old to report them.
 	rollouts []*provisionrv1.RolloutStatus
+	// listed counts the machines that the servers sent, including those of other pools.
+	listed int
 }
 
 // pool returns a pool, or nil.
@@ -101,13 +103,17 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 			w.display.finish(now)
 			return err
 		default:
-			session.Pause(bounded, minPollInterval)
+			session.Pause(bounded, max(minPollInterval, time.Duration(now.listed)*pollIntervalPerMachine))
 		}
 	}
 }
 
-// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
-const minPollInterval = 100 * time.Millisecond
+const (
+	// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
+	minPollInterval = 100 * time.Millisecond
+	// pollIntervalPerMachine keeps a waiting client's share of the server's time the same at any size, since each poll lists machines.
+	pollIntervalPerMachine = 500 * time.Microsecond
+)
 
 // pollScene long-polls for a change after index and returns the current scene.
 func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
@@ -132,6 +138,7 @@ func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64
 		return scene{}, 0, err
 	}
 	now := scene{
+		listed:   len(machines.Machines),
 		rollouts: slices.DeleteFunc(rollouts.GetRollouts(), func(r *provisionrv1.RolloutStatus) bool { return !slices.Contains(w.pools, r.GetPool()) }),
 		pools:    slices.DeleteFunc(pools.Pools, func(p *provisionrv1.Pool) bool { return !slices.Contains(w.pools, p.GetMetadata().GetName()) }),
 		machines: slices.DeleteFunc(render.SortedMachines(machines.Machines), func(m *provisionrv1.Machine) bool {
