@@ -33,8 +33,8 @@ import (
 )
 
 const (
-	// maxMessage bounds a response: a list of 10,000 machines is about 10 MiB.
-	maxMessage = 64 << 20
+	// maxMessage bounds a response: the proofs of 10,000 machines take 60 MiB and more, depending on their checks.
+	maxMessage = 256 << 20
 	// A call is tried minAttempts times, or once per channel if there are more. The pauses add up to an election.
 	minAttempts  = 5
 	firstBackoff = 200 * time.Millisecond
