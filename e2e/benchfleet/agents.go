@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
@@ -13,11 +16,12 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/agent/watch"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Agents runs the machines of one child, by slot.
 type Agents struct {
-	received atomic.Int64
+	expected atomic.Pointer[Peer]
 
 	mu       sync.Mutex
 	machines map[string]*machine
@@ -26,35 +30,61 @@ type Agents struct {
 // Boot describes a machine to start.
 type Boot struct{ Slot, UserData, Dir string }
 
-// Counts are taken at the agents, so that they are the same for any version of the server.
-type Counts struct {
-	// Received is the number of bytes so far, with TLS and keepalives.
-	Received int64
-	// States has how many desired states the machine of each slot has converged to.
-	States map[string]int64
+// Peer is a member of a pool.
+type Peer struct {
+	Pool, ID string
+	Index    uint32
 }
 
-// Boot starts a machine, and stops the slot's previous one.
+// Counts of one slot are taken at its agents, so that they are the same for any version of the server.
+type Counts struct {
+	// Data and Keepalives are the bytes received, with TLS.
+	Data, Keepalives int64
+	// States is the number of desired states that it has converged to.
+	States int64
+	// Heard is when it first saw the expected peer ready, in Unix nanoseconds, or 0.
+	Heard int64
+}
+
+// Boot starts a machine in place of the slot's previous one, and waits until it has a desired state.
 func (a *Agents) Boot(b Boot, _ *bool) error {
 	ctx, halt := context.WithCancel(context.Background())
-	m := &machine{halt: halt, drift: make(chan struct{}, 1)}
+	started := make(chan error, 1)
+	m := &machine{counters: &counters{}, expected: &a.expected, halt: halt, drift: make(chan struct{}, 1), started: started}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	if previous := a.machines[b.Slot]; previous != nil {
 		previous.halt()
+		m.counters = previous.counters
 	}
 	a.machines[b.Slot] = m
-	supervise := func(ctx context.Context, c agent.Config) error {
-		c.Parts.Dialer = a.dial
-		return simulated.RunAgent(ctx, m.observed(c))
-	}
+	a.mu.Unlock()
+	supervise := func(ctx context.Context, c agent.Config) error { return simulated.RunAgent(ctx, m.observed(c)) }
 	go func() {
 		err := simulated.Run(ctx, simulated.Machine{UserData: []byte(b.UserData), Dir: b.Dir, Version: "bench", Supervise: supervise})
 		if err != nil {
 			progress("the agent of %s has ended: %v", b.Slot, err)
+			m.notify(err)
 		}
 	}()
+	return <-started
+}
+
+// Expect sets the peer that all machines look out for.
+func (a *Agents) Expect(p Peer, _ *bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.expected.Store(&p)
+	for _, m := range a.machines {
+		m.heard.Store(0)
+	}
 	return nil
+}
+
+// Disconnect closes the connection of a slot's agent.
+func (a *Agents) Disconnect(slot string, _ *bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.machines[slot].conn.Load().Close()
 }
 
 // Drift deletes the managed file of a slot's machine, whose agent repairs and reports it.
@@ -69,44 +99,75 @@ func (a *Agents) Drift(slot string, _ *bool) error {
 	}
 }
 
-// Count returns the counts.
-func (a *Agents) Count(_ bool, c *Counts) error {
+// Count returns the counts of all slots.
+func (a *Agents) Count(_ bool, counts *map[string]Counts) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c.Received, c.States = a.received.Load(), map[string]int64{}
 	for slot, m := range a.machines {
-		c.States[slot] = m.states.Load()
+		(*counts)[slot] = Counts{Data: m.data.Load(), Keepalives: m.keepalives.Load(), States: m.states.Load(), Heard: m.heard.Load()}
 	}
 	return nil
 }
 
-func (a *Agents) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+// counters pass from one machine of a slot to the next.
+type counters struct {
+	traffic
+	states atomic.Int64
+}
+
+// machine observes an agent. As its name service, it sees every state, also one that needs no run.
+type machine struct {
+	*counters
+	expected *atomic.Pointer[Peer]
+	heard    atomic.Int64
+	conn     atomic.Pointer[countedConn]
+	halt     func()
+	drift    chan struct{}
+	started  chan<- error
+}
+
+func (m *machine) notify(err error) {
+	select {
+	case m.started <- err:
+	default:
+	}
+}
+
+func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
 	if err != nil {
 		return nil, err
 	}
-	return countedConn{conn, &a.received}, nil
+	counted := &countedConn{Conn: conn, traffic: &m.traffic}
+	m.conn.Store(counted)
+	return counted, nil
 }
 
-type countedConn struct {
-	net.Conn
-	received *atomic.Int64
+// Set implements agent.Stub.
+func (m *machine) Set(s *desired.State) error {
+	m.notify(nil)
+	peer := m.expected.Load()
+	if peer == nil {
+		return nil
+	}
+	members := s.Members[peer.Pool]
+	byIndex := func(m *agentv1.Member, index uint32) int { return cmp.Compare(m.Index, index) }
+	at, found := slices.BinarySearchFunc(members, peer.Index, byIndex)
+	if found && members[at].GetMachineId() == peer.ID && members[at].GetReady() {
+		m.heard.CompareAndSwap(0, time.Now().UnixNano())
+	}
+	return nil
 }
 
-func (c countedConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.received.Add(int64(n))
-	return n, err
+// Run implements agent.Stub.
+func (m *machine) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
 }
 
-type machine struct {
-	halt   func()
-	drift  chan struct{}
-	states atomic.Int64
-}
-
-// observed returns the configuration of an agent that counts its states and can be made to drift.
+// observed returns the configuration of an agent that is counted and can be made to drift.
 func (m *machine) observed(c agent.Config) agent.Config {
+	c.Parts.Dialer, c.Parts.Stub = m.dial, m
 	resources := c.Parts.Resources
 	c.Parts.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
 		m.states.Add(1)

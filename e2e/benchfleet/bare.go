@@ -3,8 +3,12 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
+	"runtime/debug"
+	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -73,16 +77,22 @@ func (b *Bare) Broadcast(_ bool, _ *bool) error {
 	return nil
 }
 
+// Collect returns the garbage to the system, as the real server does when it is quiet. Garbage would flatter that one.
+func (*Bare) Collect(_ bool, _ *bool) error {
+	debug.FreeOSMemory()
+	return nil
+}
+
 // bare measures a bare server with as many clients as the fleet has machines.
 func (f *fleet) bare(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	peer, err := startChild()
+	peer, err := startChild(false)
 	if err != nil {
 		return err
 	}
 	defer peer.kill()
-	if err := peer.Call("Bare.Listen", f.server.adminConfig(), nil); err != nil {
+	if err := errors.Join(peer.Call("Bare.Listen", f.server.adminConfig(), nil), peer.Call("Bare.Collect", true, nil)); err != nil {
 		return err
 	}
 	empty := peer.kib("RssAnon")
@@ -94,13 +104,21 @@ func (f *fleet) bare(ctx context.Context) error {
 	if err := clients.Wait(); err != nil {
 		return err
 	}
-	before := peer.cpu()
+	// The first broadcast also grows stacks and buffers.
+	if err := errors.Join(peer.Call("Bare.Broadcast", true, nil), peer.Call("Bare.Collect", true, nil)); err != nil {
+		return err
+	}
+	each := (peer.kib("RssAnon") - empty) / float64(f.size)
+	var costs []time.Duration
 	for range broadcasts {
+		before := peer.cpu()
 		if err := peer.Call("Bare.Broadcast", true, nil); err != nil {
 			return err
 		}
+		costs = append(costs, peer.cpu()-before)
 	}
-	f.bareCPU, f.bareKiB = (peer.cpu()-before)/broadcasts, (peer.kib("RssAnon")-empty)/float64(f.size)
+	slices.Sort(costs)
+	f.bareCPU, f.bareKiB = costs[broadcasts/2], each
 	f.print("bare_broadcast_cpu_per_client", milliseconds(f.bareCPU)/float64(f.size), "ms", noGoal)
 	f.print("bare_memory_per_client", f.bareKiB, "KiB", noGoal)
 	return nil

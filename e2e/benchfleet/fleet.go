@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,6 +24,8 @@ const (
 	agentsPerChild = 1000
 	// parallel bounds the adoptions, scrapes and handshakes that are in flight.
 	parallel = 16
+	// maxBooting bounds the machines that have no desired state yet. All at once, they would time out waiting for each other's CPU time.
+	maxBooting = 128
 )
 
 const infrastructure = `
@@ -45,17 +48,21 @@ spec:
   firewall: {rules: [{name: http, ports: ["80"], from: [any]}]}
   files: [{path: %s, %s}]
   rollout: {healthyFor: 0s}
+  safety: {bootDeadline: 2h}
 `
 
 // fleet is a server with its machines.
 type fleet struct {
 	settings
 	*results
-	server   *server
-	children []*child
+	server *server
+	// followers are the servers that failover adds.
+	followers []*server
+	children  []*child
 	// poolSizes are the desired sizes. Only the first pool grows.
 	poolSizes []int
 	adopted   atomic.Uint32
+	booting   chan struct{}
 
 	// emptyKiB is the server's memory before it had machines.
 	emptyKiB float64
@@ -71,14 +78,15 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 	if err := cmp.Or(os.Mkdir(s.serverDir, 0o700), os.Mkdir(s.machinesDir, 0o700)); err != nil {
 		return nil, err
 	}
-	log, err := os.Create(filepath.Join(cmp.Or(s.profiles, s.serverDir), r.label+"-server.log"))
-	if err != nil {
+	f := &fleet{settings: s, results: r, booting: make(chan struct{}, maxBooting)}
+	var err error
+	if f.server, err = f.newServer(1); err != nil {
 		return nil, err
 	}
-	f := &fleet{settings: s, results: r, server: &server{binary: s.binary, dir: s.serverDir, log: log}}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if err := f.server.start(ctx); err != nil {
+	if err := f.server.bootstrap(ctx); err != nil {
+		f.close()
 		return nil, err
 	}
 	f.emptyKiB = f.server.kib("RssAnon")
@@ -86,7 +94,7 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 		f.poolSizes = append(f.poolSizes, r.size/s.pools)
 	}
 	for n := 0; n < r.size; n += agentsPerChild {
-		c, err := startChild()
+		c, err := startChild(true)
 		if err != nil {
 			f.close()
 			return nil, err
@@ -96,13 +104,26 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 	return f, nil
 }
 
-func (f *fleet) close() {
+func (f *fleet) newServer(number int) (s *server, err error) {
+	s = &server{number: number, binary: f.binary}
+	s.dir = filepath.Join(f.serverDir, s.name())
+	s.log, err = os.Create(filepath.Join(cmp.Or(f.profiles, f.serverDir), f.label+"-"+s.name()+".log"))
+	return s, err
+}
+
+// close ends all processes, and returns the most memory that a server has had, in KiB.
+func (f *fleet) close() (peak float64) {
+	for _, s := range append(f.followers, f.server) {
+		s.kill()
+		s.disconnect()
+		_, peak = s.log.Close(), max(peak, s.peakKiB)
+	}
 	for _, c := range f.children {
 		c.kill()
 	}
-	f.server.stop()
 	// This frees the memory for the next size. The caller removes what is left.
-	_, _ = f.server.log.Close(), os.RemoveAll(f.machinesDir)
+	_ = os.RemoveAll(f.machinesDir)
+	return peak
 }
 
 // slot is a place in a pool. Pools count from 0, and indexes from 1.
@@ -123,11 +144,19 @@ func (f *fleet) slots() (all []slot) {
 
 func (f *fleet) childOf(s slot) *child { return f.children[(s.pool+s.index)%len(f.children)] }
 
-// forEachSlot stops at the first error.
-func (f *fleet) forEachSlot(ctx context.Context, do func(context.Context, slot) error) error {
+// tell makes a call at all children.
+func (f *fleet) tell(method string, argument any) (err error) {
+	for _, c := range f.children {
+		err = errors.Join(err, c.Call(method, argument, nil))
+	}
+	return err
+}
+
+// forEach stops at the first error.
+func forEach(ctx context.Context, slots []slot, do func(context.Context, slot) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
-	for _, s := range f.slots() {
+	for _, s := range slots {
 		group.Go(func() error { return do(ctx, s) })
 	}
 	return group.Wait()
@@ -150,32 +179,63 @@ func (f *fleet) applyFile(ctx context.Context, source string) error {
 	return err
 }
 
+func (f *fleet) delete(ctx context.Context, s slot) error {
+	_, err := f.server.api.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: s.String()})
+	return err
+}
+
 // adopt waits until a slot needs a machine, and boots one.
 func (f *fleet) adopt(ctx context.Context, s slot) error {
+	_, userData, err := f.claim(ctx, s)
+	if err != nil {
+		return err
+	}
+	return f.boot(ctx, s, userData)
+}
+
+// claim waits until a slot needs a machine, and gives that an address.
+func (f *fleet) claim(ctx context.Context, s slot) (id, userData string, err error) {
 	n := f.adopted.Add(1) + 1 // The gateway is the first.
 	request := &provisionrv1.AdoptMachineRequest{Name: s.String(), Address: fmt.Sprintf("198.19.%d.%d", n/256, n%256)}
-	var adopted *provisionrv1.AdoptMachineResponse
-	if err := until(ctx, func() (err error) {
-		adopted, err = f.server.api.Machines.AdoptMachine(ctx, request)
+	if err := until(ctx, pollAtLeast, func() error {
+		adopted, err := f.server.api.Machines.AdoptMachine(ctx, request)
+		id = adopted.GetMachine().GetMetadata().GetName()
 		return err
 	}); err != nil {
-		return err
+		return "", "", err
 	}
-	id := adopted.GetMachine().GetMetadata().GetName()
-	var seed *provisionrv1.GetUserDataResponse
-	if err := until(ctx, func() (err error) {
-		seed, err = f.server.api.Machines.GetUserData(ctx, &provisionrv1.GetMachineRequest{Name: id})
+	err = until(ctx, pollAtLeast, func() error {
+		seed, err := f.server.api.Machines.GetUserData(ctx, &provisionrv1.GetMachineRequest{Name: id})
+		userData = seed.GetUserData()
 		return err
-	}); err != nil {
-		return err
+	})
+	return id, userData, err
+}
+
+// boot starts a machine as soon as there is room among those that boot. One that fails is logged, and its pool is never proven.
+func (f *fleet) boot(ctx context.Context, s slot, userData string) error {
+	select {
+	case f.booting <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("%d machines do not get a desired state: %w", maxBooting, ctx.Err())
 	}
-	return f.childOf(s).Call("Agents.Boot", Boot{Slot: s.String(), UserData: seed.UserData, Dir: f.machinesDir}, nil)
+	call := f.childOf(s).Go("Agents.Boot", Boot{Slot: s.String(), UserData: userData, Dir: f.machinesDir}, nil, nil)
+	go func() {
+		<-call.Done
+		<-f.booting
+	}()
+	return nil
+}
+
+// pollEvery is the least pause between two questions whose answers cost more the larger the fleet is.
+func (f *fleet) pollEvery() time.Duration {
+	return max(pollAtLeast, time.Duration(f.size)*100*time.Microsecond)
 }
 
 // awaitProven waits until every pool has its size and is proven.
 func (f *fleet) awaitProven(ctx context.Context) error {
 	for pool, size := range f.poolSizes {
-		if err := until(ctx, func() error {
+		if err := until(ctx, f.pollEvery(), func() error {
 			p, err := f.server.api.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: poolName(pool)})
 			if s := p.GetStatus(); err == nil && (s.GetState() != "ready" || int(s.GetUpToDate()) != size) {
 				return fmt.Errorf("%s has %d of %d proven: %s", poolName(pool), s.GetUpToDate(), size, s.GetMessage())
@@ -186,4 +246,34 @@ func (f *fleet) awaitProven(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitMembers waits until check accepts the servers, by name.
+func (f *fleet) awaitMembers(ctx context.Context, check func(map[string]*provisionrv1.MemberStatus) error) error {
+	return until(ctx, f.pollEvery(), func() error {
+		list, err := f.server.api.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
+		if err != nil {
+			return err
+		}
+		members := map[string]*provisionrv1.MemberStatus{}
+		for _, m := range list.Members {
+			members[m.GetMember().GetMetadata().GetName()] = m
+		}
+		return check(members)
+	})
+}
+
+// awaitSessions waits until all agents are connected to the given servers.
+func (f *fleet) awaitSessions(ctx context.Context, at ...*server) error {
+	want := len(f.slots())
+	return f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
+		got := 0
+		for _, s := range at {
+			got += int(members[s.name()].GetSessions())
+		}
+		if got != want {
+			return fmt.Errorf("%d of %d agents are connected", got, want)
+		}
+		return nil
+	})
 }

@@ -18,8 +18,12 @@ import (
 	"time"
 )
 
-// maxMachines is what the addresses of the machines' network allow, with room for additions.
-const maxMachines = 60000
+const (
+	// maxMachines is what the addresses of the machines' network allow, with room for additions.
+	maxMachines = 50000
+	// spareDescriptors are those that a server needs besides one for each agent.
+	spareDescriptors = 1000
+)
 
 // settings of a run.
 type settings struct {
@@ -30,6 +34,9 @@ type settings struct {
 	pools                  int
 	scenarios              []string
 	limit                  time.Duration
+	// minute is shorter than one in a trial run. Churn has a round in each.
+	minute time.Duration
+	rounds int
 }
 
 func main() {
@@ -56,7 +63,10 @@ func parseFlags() (s settings, err error) {
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the server's profiles and log")
 	flag.IntVar(&s.pools, "pools", 1, "number of pools that share the machines")
 	flag.DurationVar(&s.limit, "limit", 10*time.Minute, "time limit of each scenario")
-	sizes, selected := flag.String("sizes", "", "numbers of machines"), flag.String("scenarios", "", "scenarios to run (default: all)")
+	flag.DurationVar(&s.minute, "minute", time.Minute, "length of a minute of idle and churn")
+	flag.IntVar(&s.rounds, "churn", 60, "minutes of churn")
+	sizes := flag.String("sizes", "", "numbers of machines")
+	selected := flag.String("scenarios", "", "scenarios to run (default: all but churn)")
 	flag.Parse()
 	for _, word := range strings.Fields(*sizes) {
 		size, err := strconv.Atoi(word)
@@ -69,12 +79,20 @@ func parseFlags() (s settings, err error) {
 	if s.sizes = slices.Compact(s.sizes); len(s.sizes) == 0 {
 		return s, errors.New("no size is given")
 	}
+	var descriptors syscall.Rlimit
+	needed := uint64(slices.Max(s.sizes) + spareDescriptors)
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &descriptors); err == nil && descriptors.Max < needed {
+		return s, fmt.Errorf("the server needs %d file descriptors and may have %d: raise ulimit -Hn", needed, descriptors.Max)
+	}
+	if s.rounds < minRounds || s.minute <= 0 || s.minute > time.Minute {
+		return s, fmt.Errorf("churn needs at least %d minutes, and a minute must last between 0 and 60 s", minRounds)
+	}
 	var known []string
 	for _, one := range scenarios() {
 		known = append(known, one.name)
 	}
 	if s.scenarios = strings.Fields(*selected); len(s.scenarios) == 0 {
-		s.scenarios = known
+		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "churn" })
 	}
 	for _, name := range s.scenarios {
 		if !slices.Contains(known, name) {
@@ -106,14 +124,18 @@ func runSize(ctx context.Context, s settings, r *results) error {
 	if err != nil {
 		return err
 	}
-	defer f.close()
+	defer func() { f.print("memory_peak", f.close()*1024/1e6, "MB", 1500) }()
 	for _, one := range scenarios() {
 		required := one.name == "apply"
 		if !required && !slices.Contains(s.scenarios, one.name) {
 			continue
 		}
 		progress("%s: %s", r.label, one.name)
-		limited, cancel := context.WithTimeout(ctx, s.limit)
+		limit := s.limit
+		if one.name == "churn" {
+			limit += time.Duration(s.rounds) * s.minute
+		}
+		limited, cancel := context.WithTimeout(ctx, limit)
 		err := f.play(limited, one)
 		cancel()
 		if ctx.Err() != nil {

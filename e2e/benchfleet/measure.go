@@ -3,10 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -21,35 +19,42 @@ const (
 
 // cost is what a piece of work took.
 type cost struct {
-	// wall ends with the work. All other figures include what follows from it, until the cluster is quiet.
-	wall, serverCPU, agentsCPU time.Duration
+	// wall ends with the work. All other figures cover the time counted, which runs on until the cluster is quiet.
+	wall, counted, serverCPU, agentsCPU time.Duration
 	// counters has the increase of the server's counters. An older server lacks some.
 	counters map[string]float64
-	received float64
-	// converged has the slots that got a new desired state.
-	converged map[string]bool
-	latencies []time.Duration
+	// slots has the increase of each slot's counts.
+	slots  map[string]Counts
+	probes probes
+}
+
+// converged returns the number of machines that got a new desired state.
+func (c *cost) converged() (n int) {
+	for _, counts := range c.slots {
+		if counts.States > 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // reading is the state of all counters at one time.
 type reading struct {
-	Counts
+	slots                map[string]Counts
 	at                   time.Time
 	serverCPU, agentsCPU time.Duration
 }
 
 func (f *fleet) read() (reading, error) {
-	r := reading{Counts: Counts{States: map[string]int64{}}, at: time.Now(), serverCPU: f.server.cpu()}
+	r := reading{slots: map[string]Counts{}}
 	for _, c := range f.children {
-		var counts Counts
 		r.agentsCPU += c.cpu()
-		if err := c.Call("Agents.Count", true, &counts); err != nil {
+		if err := c.Call("Agents.Count", true, &r.slots); err != nil {
 			return r, fmt.Errorf("cannot reach a process of agents: %w", err)
 		}
-		r.Received += counts.Received
-		maps.Copy(r.States, counts.States)
 	}
-	return r, nil
+	r.at, r.serverCPU = time.Now(), f.server.cpu()
+	return r, f.server.alive()
 }
 
 // count returns the cost of work. It asks the server nothing in between, so the cost of a scrape is not part of it.
@@ -70,12 +75,13 @@ func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*c
 		return nil, err
 	}
 	c := &cost{
-		wall: after.at.Sub(before.at), serverCPU: after.serverCPU - before.serverCPU, agentsCPU: after.agentsCPU - before.agentsCPU,
-		received: float64(after.Received - before.Received), counters: map[string]float64{}, converged: map[string]bool{},
+		counted: after.at.Sub(before.at), serverCPU: after.serverCPU - before.serverCPU, agentsCPU: after.agentsCPU - before.agentsCPU,
+		counters: map[string]float64{}, slots: map[string]Counts{},
 	}
-	for slot, states := range after.States {
-		if states != before.States[slot] {
-			c.converged[slot] = true
+	for slot, last := range after.slots {
+		first := before.slots[slot]
+		c.slots[slot] = Counts{
+			Data: last.Data - first.Data, Keepalives: last.Keepalives - first.Keepalives, States: last.States - first.States,
 		}
 	}
 	metricsAfter, err := f.server.get(ctx, "/metrics")
@@ -91,85 +97,72 @@ func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*c
 // measure counts work and what follows from it, and probes the API during the work.
 func (f *fleet) measure(ctx context.Context, work func(context.Context) error) (*cost, error) {
 	var wall time.Duration
-	var latencies []time.Duration
-	c, err := f.count(ctx, func(ctx context.Context) error {
-		began, done := time.Now(), make(chan struct{})
-		var probing sync.WaitGroup
-		probing.Go(func() { latencies = f.probe(ctx, done) })
-		err := work(ctx)
-		wall = time.Since(began)
-		close(done)
-		if probing.Wait(); err != nil {
+	var p probes
+	c, err := f.count(ctx, func(ctx context.Context) (err error) {
+		began := time.Now()
+		if p, err = f.probing(ctx, work); err != nil {
 			return err
 		}
+		wall = time.Since(began)
 		return f.awaitQuiet(ctx)
 	})
 	if err != nil {
 		return nil, err
 	}
-	c.wall, c.latencies = wall, latencies
+	c.wall, c.probes = wall, p
 	return c, nil
 }
 
-// probe gets one machine ten times a second until done, and returns the sorted latencies.
-func (f *fleet) probe(ctx context.Context, done <-chan struct{}) (latencies []time.Duration) {
-	for tick := time.Tick(pollAtLeast); ; {
-		began := time.Now()
-		// Before the first apply the answer is an error, which takes the same path.
-		_, _ = f.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: slot{0, 1}.String()})
-		latencies = append(latencies, time.Since(began))
-		select {
-		case <-tick:
-		case <-done:
-			slices.Sort(latencies)
-			return latencies
-		}
-	}
-}
-
-// quietFor is how long a server may rest before it goes on with its work: the larger the fleet, the longer.
-func (f *fleet) quietFor() time.Duration { return time.Second + time.Duration(f.size)*time.Millisecond }
-
-// awaitQuiet waits until nothing has been written and no machine has got a new state for a while.
+// awaitQuiet waits until nothing has been written and no machine has got data for as long as a server may rest between two passes.
 func (f *fleet) awaitQuiet(ctx context.Context) error {
-	var index uint64
-	var states map[string]int64
-	for {
+	quietFor := 2*time.Second + time.Duration(f.size)*400*time.Microsecond
+	var last [3]int64
+	for since := time.Now(); ; {
 		cluster, err := f.server.api.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 		if err != nil {
 			return err
 		}
 		now, err := f.read()
-		if err != nil || cluster.GetVersion().GetIndex() == index && maps.Equal(now.States, states) {
+		if err != nil {
 			return err
 		}
-		index, states = cluster.GetVersion().GetIndex(), now.States
-		if err := sleep(ctx, f.quietFor()); err != nil {
+		sums := [3]int64{int64(cluster.GetVersion().GetIndex())}
+		for _, counts := range now.slots {
+			sums[1], sums[2] = sums[1]+counts.Data, sums[2]+counts.States
+		}
+		if sums != last {
+			last, since = sums, now.at
+		} else if now.at.Sub(since) >= quietFor {
+			return nil
+		}
+		if err := sleep(ctx, quietFor/4); err != nil {
 			return fmt.Errorf("the cluster does not come to rest: %w", err)
 		}
 	}
 }
 
 // goals are the limits of a scenario's counts.
-type goals struct{ commands, plans, converged, bytesToEach float64 }
+type goals struct{ commands, converged, bytesToEach float64 }
 
-func noGoals() goals { return goals{noGoal, noGoal, noGoal, noGoal} }
+func noGoals() goals { return goals{noGoal, noGoal, noGoal} }
 
-// printCost prints the figures that all scenarios have.
-func (f *fleet) printCost(name string, c *cost, g goals) {
+// printCost prints the figures that all scenarios have. The bytes are divided among a number of machines.
+func (f *fleet) printCost(name string, c *cost, g goals, machines int) {
+	var data, keepalives, most int64
+	for _, counts := range c.slots {
+		data, keepalives, most = data+counts.Data, keepalives+counts.Keepalives, max(most, counts.Data)
+	}
 	f.cpu[name] = c.serverCPU.Seconds()
 	f.print(name+"_time", c.wall.Seconds(), "s", noGoal)
 	f.print(name+"_server_cpu", c.serverCPU.Seconds(), "s", noGoal)
 	f.printCounter(name, c, "entries", noGoal)
 	f.printCounter(name, c, "commands", g.commands)
-	f.printCounter(name, c, "plans", g.plans)
-	f.print(name+"_converged", float64(len(c.converged)), "machines", g.converged)
-	f.print(name+"_to_each_agent", math.Round(c.received/float64(f.size)), "bytes", g.bytesToEach)
-	f.printLatency(name, c)
-}
-
-func (f *fleet) printLatency(name string, c *cost) {
-	f.print(name+"_api_p99", milliseconds(c.latencies[len(c.latencies)*99/100]), "ms", 100)
+	f.printCounter(name, c, "plans", noGoal)
+	f.print(name+"_converged", float64(c.converged()), "machines", g.converged)
+	f.print(name+"_to_each_agent", math.Ceil(float64(data)/float64(machines)), "bytes", g.bytesToEach)
+	f.print(name+"_most_to_one_agent", float64(most), "bytes", noGoal)
+	f.print(name+"_keepalives_to_each_agent", math.Ceil(float64(keepalives)/float64(len(c.slots))), "bytes", noGoal)
+	f.printProbes(name, c.probes)
 }
 
 func (f *fleet) printCounter(name string, c *cost, counter string, goal float64) {
@@ -178,33 +171,42 @@ func (f *fleet) printCounter(name string, c *cost, counter string, goal float64)
 	}
 }
 
-// play runs a scenario. For profiles it samples the CPU meanwhile, in parts, because the duration is not known beforehand.
+// play runs a scenario.
 func (f *fleet) play(ctx context.Context, s scenario) error {
 	if f.unfinished {
 		if err := f.awaitQuiet(ctx); err != nil {
 			return err
 		}
 	}
-	sampling, stop := context.WithCancel(ctx)
-	var sampler sync.WaitGroup
-	if f.profiles != "" && s.profiled {
-		sampler.Go(func() {
-			for part, tick := 1, time.Tick(2*time.Second); sampling.Err() == nil; part++ {
-				file := filepath.Join(f.profiles, fmt.Sprintf("%s-%s-%03d.pprof", f.label, s.name, part))
-				f.server.profile(ctx, "cpu", file, "--duration", "2s")
-				<-tick
-			}
-		})
+	if s.profiled {
+		defer f.profileCPU(ctx, s.name)()
 	}
 	err := s.run(f, ctx)
-	stop()
-	sampler.Wait()
 	f.unfinished = err != nil
 	return err
 }
 
+// profileCPU samples the server until it is stopped, if profiles are wanted. It saves parts, because the duration is not known.
+func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
+	sampling, cancel := context.WithCancel(ctx)
+	var sampler sync.WaitGroup
+	sampler.Go(func() {
+		for part, tick := 1, time.Tick(2*time.Second); f.profiles != "" && sampling.Err() == nil; part++ {
+			file := filepath.Join(f.profiles, fmt.Sprintf("%s-%s-%03d.pprof", f.label, name, part))
+			if err := f.server.profile(ctx, "cpu", file, "--duration", "2s"); err != nil {
+				progress("%v", err) // A server that is too old for profiles is measured nevertheless.
+			}
+			<-tick
+		}
+	})
+	return func() {
+		cancel()
+		sampler.Wait()
+	}
+}
+
 // until repeats try until it succeeds. The pauses grow to a tenth of the time so far, so that asking adds little to the server's work.
-func until(ctx context.Context, try func() error) error {
+func until(ctx context.Context, pause time.Duration, try func() error) error {
 	began, told := time.Now(), time.Now()
 	for {
 		err := try()
@@ -215,7 +217,7 @@ func until(ctx context.Context, try func() error) error {
 			told = time.Now()
 			progress("  %v", err)
 		}
-		if late := sleep(ctx, max(pollAtLeast, time.Since(began)/10)); late != nil {
+		if late := sleep(ctx, max(pause, time.Since(began)/10)); late != nil {
 			return fmt.Errorf("%w: %w", late, err)
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"net/rpc"
 	"os"
@@ -34,6 +35,14 @@ func (p process) cpu() time.Duration {
 	return time.Duration(t.Nano())
 }
 
+// alive returns an error if the process has ended, because its figures would then be 0.
+func (p process) alive() error {
+	if p.kib("VmRSS") == 0 {
+		return fmt.Errorf("process %d has ended", p.cmd.Process.Pid)
+	}
+	return nil
+}
+
 // kib returns a line of proc_pid_status(5), such as VmHWM, or 0 if the process has ended.
 func (p process) kib(name string) float64 {
 	status, _ := os.ReadFile("/proc/" + strconv.Itoa(p.cmd.Process.Pid) + "/status")
@@ -63,8 +72,18 @@ type pipes struct {
 	io.WriteCloser
 }
 
-func startChild() (*child, error) {
-	cmd := exec.Command("/proc/self/exe", childArgument)
+// startChild starts a child. A modest one takes one thread and a low priority, so that agents delay the server little: real ones
+// have processors of their own.
+func startChild(modest bool) (*child, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, childArgument)
+	if modest {
+		cmd = exec.Command("nice", "-n", "10", self, childArgument)
+		cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
+	}
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

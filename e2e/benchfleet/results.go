@@ -18,16 +18,50 @@ type results struct {
 	label string
 	// cpu has the server's CPU seconds in each scenario that finished.
 	cpu map[string]float64
+	// beyondIdle has the server's CPU milliseconds for each change of one machine.
+	beyondIdle map[string]estimate
 	// serverKiB is the server's memory with all agents, or 0 if it was not measured.
 	serverKiB float64
 }
 
 func newResults(size, pools int) *results {
-	return &results{size: size, label: fmt.Sprintf("%dx%d", pools, size/pools), cpu: map[string]float64{}}
+	label := fmt.Sprintf("%dx%d", pools, size/pools)
+	return &results{size: size, label: label, cpu: map[string]float64{}, beyondIdle: map[string]estimate{}}
 }
 
-// print prints a figure that should be at most its goal.
+// print prints a figure that should be at most its goal, and refuses one that no measurement can give.
 func (r *results) print(name string, value float64, unit string, goal float64) {
+	if value < 0 {
+		r.refuse(name, "it is negative")
+		return
+	}
+	r.printSigned(name, value, unit, goal)
+}
+
+// printEstimate judges the server's CPU time for a change of one machine by its upper bound.
+func (r *results) printEstimate(name string, e estimate, goal float64) {
+	r.beyondIdle[name] = e
+	name += "_server_cpu_beyond_idle"
+	if !e.resolved() {
+		r.refuse(name, fmt.Sprintf("between %.3f and %.3f ms, it is lost in the noise", e.low, e.high))
+		return
+	}
+	r.print(name+"_at_least", e.low, "ms", noGoal)
+	r.print(name+"_at_most", e.high, "ms", goal)
+}
+
+// refuse prints that a figure is missing, which is short.
+func (r *results) refuse(name, why string) {
+	progress("%s: %s is not measured: %s", r.label, name, why)
+	printResult(name+"_measured_"+r.label, 0, "figures", "1", false)
+}
+
+// printSigned prints a figure that may be negative.
+func (r *results) printSigned(name string, value float64, unit string, goal float64) {
+	if math.IsNaN(value) || math.IsInf(value, 0) {
+		r.refuse(name, "what it is made of is missing")
+		return
+	}
 	text := "none"
 	if goal != noGoal {
 		text = number(goal)
@@ -55,16 +89,29 @@ func printGrowth(all []*results) {
 		largest.print("memory_per_further_agent", (largest.serverKiB-second.serverKiB)/float64(largest.size-second.size), "KiB", noGoal)
 	}
 	for _, name := range slices.Sorted(maps.Keys(largest.cpu)) {
-		goal := 1.1
-		if slices.Contains([]string{"add", "replace", "report"}, name) {
-			goal = noGoal
-			if base := smallest.cpu[name]; base > 0 {
-				largest.print(name+"_cpu_to_"+smallest.label, largest.cpu[name]/base, "x", 2)
-			}
-		}
-		if base := second.cpu[name]; base > 0 {
-			slope := math.Log(largest.cpu[name]/base) / math.Log(float64(largest.size)/float64(second.size))
-			largest.print(name+"_cpu_exponent", slope, "exponent", goal)
+		// The whole cost of a change of one machine is mostly that of the idle fleet.
+		if _, ofOne := largest.beyondIdle[name]; !ofOne && second.cpu[name] > 0 {
+			largest.printSigned(name+"_cpu_exponent", exponent(second, largest, largest.cpu[name]/second.cpu[name]), "exponent", 1.1)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(largest.beyondIdle)) {
+		ratioGoal, exponentGoal := 2.0, noGoal
+		if name == "template_add" {
+			ratioGoal, exponentGoal = noGoal, 1.1
+		}
+		largest.print(name+"_cpu_to_"+smallest.label, worstRatio(smallest, largest, name), "x", ratioGoal)
+		largest.printSigned(name+"_cpu_exponent", exponent(second, largest, worstRatio(second, largest, name)), "exponent", exponentGoal)
+	}
+}
+
+// worstRatio returns the highest ratio that two estimates allow, or NaN if one is lost in the noise.
+func worstRatio(small, large *results, name string) float64 {
+	if !small.beyondIdle[name].resolved() || !large.beyondIdle[name].resolved() {
+		return math.NaN()
+	}
+	return large.beyondIdle[name].high / small.beyondIdle[name].low
+}
+
+func exponent(small, large *results, ratio float64) float64 {
+	return math.Log(ratio) / math.Log(float64(large.size)/float64(small.size))
 }

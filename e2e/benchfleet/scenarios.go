@@ -18,7 +18,8 @@ type scenario struct {
 	profiled bool
 }
 
-// scenarios are in the order in which they run. The template is last, because it makes every later change dearer.
+// scenarios are in the order in which they run. The template makes every later change dearer, until failover removes it.
+// Failover is last, because it kills the server that the others measure.
 func scenarios() []scenario {
 	return []scenario{
 		{"bare", (*fleet).bare, false},
@@ -33,7 +34,9 @@ func scenarios() []scenario {
 		{"idle", (*fleet).idle, true},
 		{"memory", (*fleet).memory, false},
 		{"restart", (*fleet).restart, false},
+		{"churn", (*fleet).churn, false},
 		{"template", (*fleet).template, true},
+		{"failover", (*fleet).failover, false},
 	}
 }
 
@@ -52,76 +55,33 @@ func (f *fleet) apply(ctx context.Context) error {
 		if err := f.applyFile(ctx, plainFile("a")); err != nil {
 			return err
 		}
-		return f.forEachSlot(ctx, f.adopt)
+		return forEach(ctx, f.slots(), f.adopt)
 	})
 	if err != nil {
 		return err
 	}
-	f.printCost("apply", c, noGoals())
+	f.printCost("apply", c, noGoals(), f.size)
 	f.print("apply_server_cpu_per_machine", milliseconds(c.serverCPU)/float64(f.size), "ms", 8)
 	return nil
 }
 
-// grow adds a machine to the first pool.
-func (f *fleet) grow(ctx context.Context) (*cost, error) {
-	added := slot{0, f.poolSizes[0] + 1}
-	return f.changeOne(ctx, added, func(ctx context.Context) error {
-		_, err := f.server.api.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: poolName(0), Size: uint32(added.index)})
-		if err == nil {
-			f.poolSizes[0]++
-		}
-		return err
-	})
-}
-
-// changeOne measures a request after which a slot needs a machine. That machine does not count among those that converged.
-func (f *fleet) changeOne(ctx context.Context, s slot, request func(context.Context) error) (*cost, error) {
-	c, err := f.change(ctx, func(ctx context.Context) error {
-		if err := request(ctx); err != nil {
-			return err
-		}
-		return f.adopt(ctx, s)
-	})
-	if err == nil {
-		delete(c.converged, s.String())
+// changeAll measures a new source of the managed file, which every machine must converge to.
+func (f *fleet) changeAll(ctx context.Context, source string) (*cost, error) {
+	c, err := f.change(ctx, func(ctx context.Context) error { return f.applyFile(ctx, source) })
+	if err == nil && c.converged() != len(c.slots) {
+		return nil, fmt.Errorf("the pools are proven, but only %d of %d machines got the change", c.converged(), len(c.slots))
 	}
 	return c, err
 }
 
-func oneMachineGoals() goals {
-	return goals{commands: 50, plans: noGoal, converged: 10, bytesToEach: 200}
-}
-
-func (f *fleet) add(ctx context.Context) error {
-	c, err := f.grow(ctx)
-	if err != nil {
-		return err
-	}
-	f.printCost("add", c, oneMachineGoals())
-	f.print("add_cpu_per_peer", milliseconds(c.agentsCPU)/float64(f.poolSizes[0]), "ms", 1)
-	return nil
-}
-
-func (f *fleet) replace(ctx context.Context) error {
-	replaced := slot{0, f.poolSizes[0]/2 + 1}
-	c, err := f.changeOne(ctx, replaced, func(ctx context.Context) error {
-		_, err := f.server.api.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: replaced.String()})
-		return err
-	})
-	if err == nil {
-		f.printCost("replace", c, oneMachineGoals())
-	}
-	return err
-}
-
 func (f *fleet) file(ctx context.Context) error {
-	c, err := f.change(ctx, func(ctx context.Context) error { return f.applyFile(ctx, plainFile("b")) })
+	c, err := f.changeAll(ctx, plainFile("b"))
 	if err != nil {
 		return err
 	}
 	g := noGoals()
-	g.commands = float64(2 * len(f.slots()))
-	f.printCost("file", c, g)
+	g.commands = float64(2 * len(c.slots))
+	f.printCost("file", c, g, len(c.slots))
 	if f.bareCPU > 0 {
 		f.print("file_cpu_to_bare", float64(c.serverCPU)/float64(f.bareCPU), "x", 5)
 	}
@@ -129,69 +89,41 @@ func (f *fleet) file(ctx context.Context) error {
 }
 
 func (f *fleet) template(ctx context.Context) error {
-	const source = `template: "{{ range .Pool.Members }}{{ .Name }} {{ .Address }}\n{{ end }}"`
-	c, err := f.change(ctx, func(ctx context.Context) error { return f.applyFile(ctx, source) })
+	c, err := f.changeAll(ctx, `template: "{{ range .Pool.Members }}{{ .Name }} {{ .Address }}\n{{ end }}"`)
 	if err != nil {
 		return err
 	}
 	g := noGoals()
-	f.printCost("template", c, g)
-	if c, err = f.grow(ctx); err != nil {
-		return err
-	}
+	f.printCost("template", c, g, len(c.slots))
 	g.bytesToEach = 1024
-	f.printCost("template_add", c, g)
-	return nil
-}
-
-// report lets a few machines drift, one at a time. Each report is charged what the server uses beyond a pause of the same length.
-func (f *fleet) report(ctx context.Context) error {
-	machines := f.slots()[:min(5, f.size)]
-	apart := f.quietFor() / 2
-	base, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, apart*time.Duration(len(machines))) })
-	if err != nil {
-		return err
-	}
-	c, err := f.count(ctx, func(ctx context.Context) error {
-		for _, s := range machines {
-			if err := errors.Join(f.childOf(s).Call("Agents.Drift", s.String(), nil), sleep(ctx, apart)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if entries := int(c.counters["entries"]); entries < len(machines) {
-		return fmt.Errorf("%d reports made only %d entries", len(machines), entries)
-	}
-	each := max(0, c.serverCPU-base.serverCPU) / time.Duration(len(machines))
-	f.cpu["report"] = each.Seconds()
-	f.print("report_server_cpu", milliseconds(each), "ms", 2)
-	return nil
+	return f.grow(ctx, "template_add", g)
 }
 
 // reach measures a request to all machines.
 func (f *fleet) reach(ctx context.Context, name string, request func(context.Context) error) error {
 	c, err := f.measure(ctx, request)
 	if err == nil {
-		f.printCost(name, c, noGoals())
+		f.printCost(name, c, noGoals(), len(c.slots))
 	}
 	return err
 }
 
 func (f *fleet) verify(ctx context.Context) error {
 	return f.reach(ctx, "verify", func(ctx context.Context) error {
-		for pool := range f.poolSizes {
+		for pool, size := range f.poolSizes {
 			answer, err := f.server.api.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: poolName(pool)})
 			if err != nil {
 				return err
 			}
+			proven := map[string]bool{}
 			for _, p := range answer.Proofs {
 				if p.GetState() != provisionrv1.ProofState_PROOF_STATE_PROVEN {
 					return fmt.Errorf("not proven: %v", p)
 				}
+				proven[p.GetMachine()] = true
+			}
+			if len(proven) < size {
+				return fmt.Errorf("only %d of %d machines have proofs", len(proven), size)
 			}
 		}
 		return nil
@@ -218,7 +150,7 @@ func (f *fleet) exec(ctx context.Context) error {
 
 func (f *fleet) scrape(ctx context.Context) error {
 	return f.reach(ctx, "scrape", func(ctx context.Context) error {
-		return f.forEachSlot(ctx, func(ctx context.Context, s slot) error {
+		return forEach(ctx, f.slots(), func(ctx context.Context, s slot) error {
 			metrics, err := f.server.get(ctx, "/metrics/machines/"+s.String())
 			if up, _ := valueOf(metrics, "provisionr_machine_agent_up"); err == nil && up != 1 {
 				return fmt.Errorf("the agent of %s did not answer", s)
@@ -228,49 +160,46 @@ func (f *fleet) scrape(ctx context.Context) error {
 	})
 }
 
-// idle lasts as long as the server's keepalive interval, so that each agent is pinged once.
+// idle lasts as long as the Go runtime waits between two collections, so that it includes one.
 func (f *fleet) idle(ctx context.Context) error {
-	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, 20*time.Second) })
+	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, 2*f.minute) })
 	if err != nil {
 		return err
 	}
-	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.wall), "%", 5)
+	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 5)
 	f.printCounter("idle", c, "plans", 0)
 	return nil
 }
 
 func (f *fleet) memory(ctx context.Context) error {
 	f.serverKiB = f.server.kib("RssAnon")
+	if err := f.server.alive(); err != nil {
+		return err
+	}
 	each := (f.serverKiB - f.emptyKiB) / float64(f.size)
 	f.print("memory_per_agent", each, "KiB", noGoal)
 	if f.bareKiB > 0 {
 		f.print("memory_to_bare", each/f.bareKiB, "x", 2)
 	}
-	f.print("memory_peak", f.server.kib("VmHWM")*1024/1e6, "MB", 1500)
-	if f.profiles != "" {
-		f.server.profile(ctx, "heap", filepath.Join(f.profiles, f.label+"-heap.pprof"))
+	if f.profiles == "" {
+		return nil
 	}
-	return nil
+	return f.server.profile(ctx, "heap", filepath.Join(f.profiles, f.label+"-heap.pprof"))
 }
 
 // restart kills the server and starts it at once.
 func (f *fleet) restart(ctx context.Context) error {
-	f.server.stop()
+	f.server.kill()
 	killed := time.Now()
-	if err := f.server.start(ctx); err != nil {
+	if err := f.server.bootstrap(ctx); err != nil {
 		return err
 	}
 	f.print("restart_serves_after", time.Since(killed).Seconds(), "s", 10)
+	defer f.profileCPU(ctx, "restart")()
 	var back time.Duration
 	c, err := f.change(ctx, func(ctx context.Context) error {
 		defer func() { back = time.Since(killed) }()
-		return until(ctx, func() error {
-			members, err := f.server.api.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
-			if err == nil && int(members.Members[0].GetSessions()) < len(f.slots()) {
-				return fmt.Errorf("%d agents are back", members.Members[0].GetSessions())
-			}
-			return err
-		})
+		return f.awaitSessions(ctx, f.server)
 	})
 	if err != nil {
 		return err
@@ -278,18 +207,18 @@ func (f *fleet) restart(ctx context.Context) error {
 	// The other counts would lack what happened before the server answered.
 	f.cpu["restart"] = f.server.cpu().Seconds()
 	f.print("restart_server_cpu", f.cpu["restart"], "s", noGoal)
-	f.printLatency("restart", c)
+	f.printProbes("restart", c.probes)
 	f.print("restart_all_back_after", back.Seconds(), "s", 60)
 	list, err := f.server.api.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
 	if err != nil {
 		return err
 	}
-	var disturbed float64
+	disturbed := len(c.slots)
 	for _, m := range list.Machines {
-		if m.GetStatus().GetSince().AsTime().After(killed) {
-			disturbed++
+		if s := m.GetStatus(); s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetSince().AsTime().Before(killed) {
+			disturbed--
 		}
 	}
-	f.print("restart_left_ready", disturbed, "machines", 0)
+	f.print("restart_left_ready", float64(disturbed), "machines", 0)
 	return nil
 }

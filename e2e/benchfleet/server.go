@@ -16,18 +16,26 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// serverAddress is one that tools/bench-fleet gives the loopback interface, because a static provider refuses servers on 127.0.0.1.
-const serverAddress = "198.18.0.1"
-
-// server is the server under test, with clients of its administrator.
+// server is a server under test. The first has the clients of the administrator.
 type server struct {
 	process
+	// number counts from 1.
+	number      int
 	binary, dir string
 	log         *os.File
-	admin       client.Config
-	api         *client.Client
-	web         *http.Client
+	// peakKiB is the most memory that a killed process had.
+	peakKiB float64
+	admin   client.Config
+	api     *client.Client
+	web     *http.Client
 }
+
+func (s *server) name() string { return fmt.Sprint("s", s.number) }
+
+// address is one that tools/bench-fleet gives the loopback interface, because a static provider refuses servers on 127.0.0.1.
+func (s *server) address() string { return fmt.Sprint("198.18.0.", s.number) }
+
+func (s *server) apiAddress() string { return s.address() + ":7443" }
 
 func (s *server) adminConfig() string { return filepath.Join(s.dir, "data/admin/config.yaml") }
 
@@ -38,30 +46,44 @@ func (s *server) command(ctx context.Context, config string, args ...string) *ex
 }
 
 // start starts the server, on the data that it had before, and waits until it serves.
-func (s *server) start(ctx context.Context) (err error) {
+func (s *server) start(ctx context.Context, flags ...string) (err error) {
 	ready := filepath.Join(s.dir, "data/ready")
 	_ = os.Remove(ready) // A killed server leaves it.
-	cmd := s.command(context.WithoutCancel(ctx), filepath.Join(s.dir, "config.yaml"), "server", "--bootstrap", "--name", "s1",
-		"--advertise", serverAddress, "--listen", serverAddress,
-		"--data", filepath.Join(s.dir, "data"), "--cache", filepath.Join(s.dir, "cache"))
+	cmd := s.command(context.WithoutCancel(ctx), filepath.Join(s.dir, "config.yaml"), append([]string{
+		"server", "--name", s.name(), "--advertise", s.address(), "--listen", s.address(),
+		"--data", filepath.Join(s.dir, "data"), "--cache", filepath.Join(s.dir, "cache"),
+	}, flags...)...)
 	cmd.Stdout, cmd.Stderr = s.log, s.log
 	if s.process, err = start(cmd); err != nil {
 		return err
 	}
 	for _, err := os.Stat(ready); err != nil; _, err = os.Stat(ready) {
-		if err := sleep(ctx, pollAtLeast); err != nil || s.kib("VmRSS") == 0 {
+		if err := errors.Join(sleep(ctx, pollAtLeast), s.alive()); err != nil {
 			s.kill()
 			log, _ := os.ReadFile(s.log.Name())
 			return errors.Join(err, fmt.Errorf("the server does not serve; its log ends with:\n%s", log[max(0, len(log)-2000):]))
 		}
 	}
+	return nil
+}
+
+// bootstrap starts the first server and connects to it.
+func (s *server) bootstrap(ctx context.Context) error {
+	if err := s.start(ctx, "--bootstrap"); err != nil {
+		return err
+	}
 	return s.connect()
 }
 
-// connect makes new clients, which have no back-off from an outage.
-func (s *server) connect() (err error) {
+// connect makes new clients, which have no back-off from an outage. They turn to the others if this server fails.
+func (s *server) connect(others ...*server) (err error) {
+	s.disconnect()
 	if s.admin, err = loadAdmin(s.adminConfig()); err != nil {
 		return err
+	}
+	s.admin.Servers = []string{s.apiAddress()}
+	for _, other := range others {
+		s.admin.Servers = append(s.admin.Servers, other.apiAddress())
 	}
 	roots, err := pki.ParseCerts(s.admin.CA)
 	if err != nil {
@@ -79,9 +101,18 @@ func (s *server) connect() (err error) {
 	return err
 }
 
-func (s *server) stop() {
-	s.kill()
-	_ = s.api.Close()
+func (s *server) disconnect() {
+	if s.api != nil {
+		_ = s.api.Close()
+	}
+}
+
+// kill may be repeated.
+func (s *server) kill() {
+	if s.cmd != nil && s.cmd.ProcessState == nil {
+		s.peakKiB = max(s.peakKiB, s.kib("VmHWM"))
+		s.process.kill()
+	}
 }
 
 func loadAdmin(config string) (client.Config, error) {
@@ -92,7 +123,7 @@ func loadAdmin(config string) (client.Config, error) {
 }
 
 func (s *server) get(ctx context.Context, path string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+s.admin.Servers[0]+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+s.apiAddress()+path, nil)
 	if err != nil {
 		return "", err
 	}
@@ -108,10 +139,11 @@ func (s *server) get(ctx context.Context, path string) (string, error) {
 	return string(body), err
 }
 
-// profile saves a profile with the server's own command line. A server that is too old for that is measured nevertheless.
-func (s *server) profile(ctx context.Context, kind, file string, flags ...string) {
-	out, err := s.command(ctx, s.adminConfig(), append([]string{"cluster", "profile", kind, "s1", file}, flags...)...).CombinedOutput()
-	if err != nil {
-		progress("cannot save %s: %v: %s", file, err, out)
+// profile saves a profile with the server's own command line.
+func (s *server) profile(ctx context.Context, kind, file string, flags ...string) error {
+	args := append([]string{"cluster", "profile", kind, s.name(), file}, flags...)
+	if out, err := s.command(ctx, s.adminConfig(), args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot save %s: %w: %s", file, err, out)
 	}
+	return nil
 }

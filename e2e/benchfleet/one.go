@@ -1,0 +1,163 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// The scenarios in this file change one machine. In a large fleet that may cost less than the idle time that passes meanwhile.
+
+const (
+	// idleSamples is how many idle periods a single change is compared with.
+	idleSamples = 3
+	// reportWindow covers a report's batch, its commit and the passes of the control loop and the hub that follow.
+	reportWindow = 250 * time.Millisecond
+	// Reports are made until their cost is known to a fifth, within these bounds.
+	minReports, maxReports = 40, 200
+)
+
+func (f *fleet) add(ctx context.Context) error {
+	return f.grow(ctx, "add", oneMachineGoals())
+}
+
+func (f *fleet) replace(ctx context.Context) error {
+	s := slot{0, f.poolSizes[0]/2 + 1}
+	return f.changeOne(ctx, "replace", oneMachineGoals(), s, func(ctx context.Context) error { return f.delete(ctx, s) })
+}
+
+func oneMachineGoals() goals {
+	return goals{commands: 50, converged: 10, bytesToEach: 200}
+}
+
+// grow adds a machine to the first pool.
+func (f *fleet) grow(ctx context.Context, name string, g goals) error {
+	added := slot{0, f.poolSizes[0] + 1}
+	return f.changeOne(ctx, name, g, added, func(ctx context.Context) error {
+		_, err := f.server.api.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: poolName(0), Size: uint32(added.index)})
+		if err == nil {
+			f.poolSizes[0]++
+		}
+		return err
+	})
+}
+
+// changeOne measures a request after which a slot of the first pool needs a machine, until all its peers know that it is ready.
+func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, request func(context.Context) error) error {
+	var lastHeard time.Time
+	c, err := f.measure(ctx, func(ctx context.Context) error {
+		if err := request(ctx); err != nil {
+			return err
+		}
+		id, userData, err := f.claim(ctx, s)
+		if err != nil {
+			return err
+		}
+		if err := f.tell("Agents.Expect", Peer{Pool: poolName(s.pool), Index: uint32(s.index), ID: id}); err != nil {
+			return err
+		}
+		if err := f.boot(ctx, s, userData); err != nil {
+			return err
+		}
+		if lastHeard, err = f.awaitHeard(ctx, s); err != nil {
+			return err
+		}
+		return f.awaitProven(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	m, err := f.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: s.String()})
+	if err != nil {
+		return err
+	}
+	own := c.slots[s.String()]
+	delete(c.slots, s.String())
+	// What goes to other pools is charged to the peers too: a mean over all machines would hide their share.
+	peers := max(1, f.poolSizes[0]-1)
+	f.printCost(name, c, g, peers)
+	f.print(name+"_to_the_new_agent", float64(own.Data), "bytes", noGoal)
+	f.print(name+"_agents_cpu_per_peer", milliseconds(c.agentsCPU)/float64(peers), "ms", noGoal)
+	f.print(name+"_reaches_last_agent_after", lastHeard.Sub(m.GetStatus().GetSince().AsTime()).Seconds(), "s", 2)
+	beyond, err := f.beyondIdle(ctx, c)
+	if err == nil {
+		f.printEstimate(name, beyond, noGoal)
+	}
+	return err
+}
+
+// awaitHeard waits until all machines of a slot's pool have seen the expected peer ready, and returns when the last did.
+func (f *fleet) awaitHeard(ctx context.Context, of slot) (last time.Time, err error) {
+	err = until(ctx, f.pollEvery(), func() error {
+		now, err := f.read()
+		if err != nil {
+			return err
+		}
+		for index := range f.poolSizes[of.pool] {
+			s := slot{of.pool, index + 1}
+			heard := now.slots[s.String()].Heard
+			if heard == 0 {
+				return fmt.Errorf("%s has not heard that %s is ready", s, of)
+			}
+			if at := time.Unix(0, heard); at.After(last) {
+				last = at
+			}
+		}
+		return nil
+	})
+	return last, err
+}
+
+// beyondIdle returns the milliseconds of server CPU that work took beyond idle periods of its length, with as many probes.
+func (f *fleet) beyondIdle(ctx context.Context, c *cost) (estimate, error) {
+	var differences []float64
+	for range idleSamples {
+		before := f.server.cpu()
+		_, err := f.probing(ctx, func(ctx context.Context) error { return sleep(ctx, c.wall) })
+		if err := errors.Join(err, sleep(ctx, c.counted-c.wall), f.server.alive()); err != nil {
+			return estimate{}, err
+		}
+		differences = append(differences, milliseconds(c.serverCPU-(f.server.cpu()-before)))
+	}
+	return estimate{slices.Min(differences), slices.Max(differences)}, nil
+}
+
+// report lets one machine after another drift. Each report is charged what the server uses beyond the pause before it.
+func (f *fleet) report(ctx context.Context) error {
+	var differences []float64
+	precise := func() bool {
+		e := meanOf(differences)
+		return e.low >= e.high*2/3 && e.resolved()
+	}
+	machines := f.slots()
+	c, err := f.count(ctx, func(ctx context.Context) error {
+		for n := 0; n < minReports || n < maxReports && !precise(); n++ {
+			s, first := machines[n%len(machines)], f.server.cpu()
+			late := sleep(ctx, reportWindow)
+			second := f.server.cpu()
+			if err := errors.Join(late, f.childOf(s).Call("Agents.Drift", s.String(), nil), sleep(ctx, reportWindow)); err != nil {
+				return err
+			}
+			differences = append(differences, milliseconds((f.server.cpu()-second)-(second-first)))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	reports := float64(len(differences))
+	if entries := c.counters["entries"]; entries < reports {
+		return fmt.Errorf("%v reports made only %v entries", reports, entries)
+	}
+	f.print("report_count", reports, "reports", noGoal)
+	f.printCounter("report", c, "plans", noGoal)
+	// Work that the server puts off for longer than the window shows only in this figure.
+	f.print("report_server_cpu_with_idle", math.Round(milliseconds(c.serverCPU))/reports, "ms", noGoal)
+	f.printEstimate("report", meanOf(differences), 2)
+	return nil
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// probes are the outcomes of getting one machine ten times a second.
+type probes struct {
+	latencies []time.Duration
+	failures  int
+}
+
+// probing probes the API during work. No call waits for the one before, or a stall of any length would spoil only one of them.
+func (f *fleet) probing(ctx context.Context, work func(context.Context) error) (p probes, err error) {
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	call := func() {
+		began := time.Now()
+		_, err := f.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: slot{0, 1}.String()})
+		mu.Lock()
+		defer mu.Unlock()
+		p.latencies = append(p.latencies, time.Since(began))
+		// A slot may be empty for a while, and that answer takes the same path.
+		if err != nil && status.Code(err) != codes.NotFound {
+			p.failures++
+		}
+	}
+	done := make(chan struct{})
+	calls.Go(func() {
+		for tick := time.Tick(pollAtLeast); ; {
+			calls.Go(call)
+			select {
+			case <-tick:
+			case <-done:
+				return
+			}
+		}
+	})
+	err = work(ctx)
+	close(done)
+	calls.Wait()
+	return p, err
+}
+
+func (f *fleet) printProbes(name string, p probes) {
+	slices.Sort(p.latencies)
+	f.print(name+"_api_p99", milliseconds(p.latencies[len(p.latencies)*99/100]), "ms", 100)
+	if p.failures > 0 {
+		f.print(name+"_api_failures", float64(p.failures), "calls", 0)
+	}
+}

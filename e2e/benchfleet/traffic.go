@@ -1,0 +1,53 @@
+package main
+
+import (
+	"encoding/binary"
+	"net"
+	"sync/atomic"
+)
+
+const (
+	// recordHeader is the size of a TLS record's header, which ends with the size of the rest (RFC 8446, section 5.2).
+	recordHeader = 5
+	// pingRecord is the size of a record with one HTTP/2 PING: the frame (RFC 9113, section 6.7), the content type and the AEAD's tag.
+	// No record with a message is that small. A ping that shares its record with one counts as data.
+	pingRecord = recordHeader + 17 + 1 + 16
+)
+
+// traffic counts the bytes that a slot's machines have received. Each is in one of the two counts.
+type traffic struct{ data, keepalives atomic.Int64 }
+
+// countedConn is a connection that carries TLS.
+type countedConn struct {
+	net.Conn
+	*traffic
+	// header has the start of the next record, and rest counts the bytes that the current one lacks.
+	header []byte
+	rest   int
+}
+
+func (c *countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.count(p[:n])
+	return n, err
+}
+
+// count counts each record when its header is complete.
+func (c *countedConn) count(p []byte) {
+	for len(p) > 0 {
+		if c.rest > 0 {
+			n := min(c.rest, len(p))
+			c.rest, p = c.rest-n, p[n:]
+			continue
+		}
+		if c.header, p = append(c.header, p[0]), p[1:]; len(c.header) < recordHeader {
+			continue
+		}
+		c.rest, c.header = int(binary.BigEndian.Uint16(c.header[3:])), c.header[:0]
+		if size := int64(recordHeader + c.rest); size == pingRecord {
+			c.keepalives.Add(size)
+		} else {
+			c.data.Add(size)
+		}
+	}
+}
