@@ -5,7 +5,7 @@ import "strings"
 // maxWrites bounds the chain of writes that a snapshot refers to. A full chain is dropped, which costs each reader one complete pass.
 const maxWrites = 16384
 
-// undiffed are the tables that [Snapshot.Diff] leaves out, because they are written often and nobody follows them.
+// undiffed are the tables that [Snapshot.Diff] leaves out, because they are written often and few follow them.
 const undiffed = TableProofs | tableNames | tableApplied | tableDoubts
 
 // Write identifies a row that was written or deleted.
@@ -35,15 +35,23 @@ func (w *writes) with(next Write) *writes {
 }
 
 // Mark stands for a snapshot in [Snapshot.Diff], without keeping its rows in memory.
-type Mark struct{ last *writes }
+type Mark struct{ last, lastProof *writes }
 
 // Mark returns the snapshot's mark.
-func (s *Snapshot) Mark() Mark { return Mark{s.meta.writes} }
+func (s *Snapshot) Mark() Mark { return Mark{s.meta.writes, s.meta.proofWrites} }
 
 // Diff returns the rows that may differ between s and a marked snapshot, once each, without proofs and events. The other snapshot may be
 // older, newer or of a fork. Diff reports false if it cannot tell, as after a restore.
-func (s *Snapshot) Diff(other Mark) ([]Write, bool) {
-	common, b := s.meta.writes, other.last
+func (s *Snapshot) Diff(other Mark) ([]Write, bool) { return between(s.meta.writes, other.last) }
+
+// DiffProofs is [Snapshot.Diff] for proofs. The name of each write is that of a machine whose proofs may differ, and it has no row.
+func (s *Snapshot) DiffProofs(other Mark) ([]Write, bool) {
+	return between(s.meta.proofWrites, other.lastProof)
+}
+
+// between returns the writes that only one of two chains has, or false if they have no common past.
+func between(one, other *writes) ([]Write, bool) {
+	common, b := one, other
 	for common != b {
 		switch {
 		case common == nil || b == nil:
@@ -54,12 +62,12 @@ func (s *Snapshot) Diff(other Mark) ([]Write, bool) {
 			b = b.earlier
 		}
 	}
-	if common == nil && s.meta.writes != other.last {
+	if common == nil && one != other {
 		return nil, false
 	}
 	var rows []Write
 	seen := map[Write]bool{}
-	for _, w := range []*writes{s.meta.writes, other.last} {
+	for _, w := range []*writes{one, other} {
 		for ; w != common; w = w.earlier {
 			if !seen[w.Write] {
 				rows, seen[w.Write] = append(rows, w.Write), true

@@ -51,3 +51,23 @@ func TestDiff(t *testing.T) {
 		}
 	}
 }
+
+func TestDiffProofsNamesTheMachinesOnce(t *testing.T) {
+	s := New()
+	prove := func(machines ...string) *Snapshot {
+		tx := s.Begin()
+		for _, id := range machines {
+			tx.Put(&provisionrv1.Proof{Machine: id, Assumption: "clock", Observer: id})
+			tx.Put(&provisionrv1.Proof{Machine: id, Assumption: "peer.dns", Observer: "m-9"})
+		}
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		s.Publish()
+		return s.Read()
+	}
+	before := prove("m-1").Mark()
+	if rows, known := prove("m-2").DiffProofs(before); !known || len(rows) != 1 || rows[0].Name() != "m-2" {
+		t.Errorf("got %v, %t, want m-2", rows, known)
+	}
+}

@@ -57,9 +57,9 @@ type NameOwner struct {
 
 // meta holds the version, a counter, the recent writes and the history, which commit and abort with the tables.
 type meta struct {
-	version  *provisionrv1.Version
-	machines int
-	writes   *writes
+	version             *provisionrv1.Version
+	machines            int
+	writes, proofWrites *writes
 	history
 }
 

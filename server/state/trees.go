@@ -143,6 +143,9 @@ type undo struct {
 func (tx *Tx) write(t Table, id string, row any) {
 	if t&undiffed == 0 {
 		tx.meta.writes = tx.meta.writes.with(Write{t, id})
+	} else if t == TableProofs {
+		machine, _, _ := strings.Cut(id, "\x00")
+		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{t, machine})
 	}
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
