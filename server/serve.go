@@ -154,11 +154,17 @@ func (s *Server) bootHandler() (http.Handler, error) {
 }
 
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
+	compiler := &desired.Compiler{Programs: s.agents.Helpers()}
 	loop, err := reconcile.New(reconcile.Config{
-		Planned: func() { s.plans.Add(1) },
+		Planned: func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans,
+		DesiredChanges: func(before, after *state.Snapshot) (map[string]bool, bool) {
+			c := compiler.Changes(before, after)
+			return c.Machines, c.Shared
+		},
 
 		Member: s.config.Name, Leadership: s.node, Store: s.store, Providers: s.providers, Sessions: s.fleet, Tokens: s.ca, TraceLaunch: s.traceLaunch, OpenSecret: s.ca.OpenSecret,
-		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed, DesiredHash: (&desired.Compiler{Programs: s.agents.Helpers()}).Hash, Logger: s.config.Logger.With("part", "reconcile"),
+		Agents: s.fleet, Knock: s.hub.Knock, AgentProgram: s.agents.Agent, AgentVersion: s.config.Version, Seed: s.seed,
+		DesiredHash: compiler.Hash, Logger: s.config.Logger.With("part", "reconcile"),
 	})
 	if err != nil {
 		return err

@@ -21,6 +21,8 @@ type Simulation struct {
 	Raft func(*consensus.Config)
 	// FleetInterval is how often members ask each other for their agents.
 	FleetInterval time.Duration
+	// AuditPlans is told of each plan that differs from one over all machines.
+	AuditPlans func(difference string)
 }
 
 func (s *Simulation) setDefaults() {

@@ -119,6 +119,8 @@ func (m *member) start() {
 		Dial:   func(ctx context.Context, _, address string) (net.Conn, error) { return process.dial(ctx, address) },
 		Zones:  func(set *zone.Set) { m.checkZones(m.zones, set); m.zones = set },
 		Raft:   m.adjustRaft, FleetInterval: raftTimeout,
+
+		AuditPlans: func(difference string) { m.world.t.Error(difference) },
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.process, m.cancel, m.ended, m.zones, m.diskFailed = process, cancel, make(chan struct{}), nil, false

@@ -85,7 +85,7 @@ func (w *planner) healthy(after time.Time) bool {
 	if !w.Asks {
 		return true
 	}
-	known := w.Health.At.After(after) && w.now.Sub(w.Health.At) < fresh+w.Health.Took
+	known := w.Health.At.After(after) && !w.due(w.Health.At.Add(fresh+w.Health.Took))
 	if w.Health.Why != "" {
 		w.waits(forChecks, "", "%s", w.Health.Why)
 	} else if known {

@@ -73,6 +73,9 @@ func (v *Pool) Set(s Slot) {
 	v.count(s, 1)
 }
 
+// Advance moves the view to a later snapshot with the same record of the pool. The caller sets the slots that differ.
+func (v *Pool) Advance(s *state.Snapshot) { v.snapshot = s }
+
 func (v *Pool) count(s Slot, n int) {
 	v.Budget.count(s, n)
 	v.Available += when(s.Member && s.Ready, n)

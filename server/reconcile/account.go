@@ -20,6 +20,8 @@ const (
 	changingPage = 500 * time.Millisecond
 	// listRest is the minimum time between two lists, even if they are requested early.
 	listRest = 250 * time.Millisecond
+	// unpagedList is how many machines count as a page of a provider that has no pages: a long list costs the server too.
+	unpagedList = 2000
 )
 
 // account is a term's state for one provider: concurrency limits and the latest lists. Rate limiting is left to the provider.
@@ -55,39 +57,14 @@ type listed struct {
 	listing  planner.Listing
 }
 
-// population summarizes a provider's machines, to choose how often to list them.
-type population struct {
-	machines int
-	// changing is set while machines start or stop, which needs fresh lists.
-	changing bool
-}
-
-func populations(s *state.Snapshot) map[string]population {
-	all := map[string]population{}
-	for m := range s.Machines() {
-		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
-			continue
-		}
-		p := all[m.GetSpec().GetProvider()]
-		p.machines++
-		switch m.GetStatus().GetPhase() {
-		case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING,
-			provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING:
-			p.changing = true
-		}
-		all[m.GetSpec().GetProvider()] = p
-	}
-	return all
-}
-
 // paceOf is how often a provider with that population is listed.
 func (t *term) paceOf(p population, c provider.Capabilities) pace {
-	pages := time.Duration(0)
+	pages := time.Duration(p.machines / unpagedList)
 	if c.ListPage > 0 {
 		pages = time.Duration((p.machines + c.ListPage - 1) / c.ListPage)
 	}
 	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage)}
-	if p.changing || len(t.Unexplained) > 0 {
+	if p.changing > 0 || len(t.Unexplained) > 0 {
 		out.interval = max(t.ChangingInterval, pages*changingPage)
 	}
 	return out
@@ -95,7 +72,7 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 
 // syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed.
 func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
-	all := populations(s)
+	all := t.census.at(s)
 	for p := range s.Providers() {
 		name := p.GetMetadata().GetName()
 		a := t.accounts[name]
@@ -245,7 +222,9 @@ func (t *term) recordListing(l *listed, err error) {
 		t.Logger.Warn("cannot list the provider's machines: their state is unknown", "provider", l.provider, "error", err)
 	}
 	t.trackAuthorization(a, listOp, err)
+	t.ObserveListing(t.Store.Read(), l.provider, a.listing, l.listing)
 	a.listing = l.listing
+	t.sessionsChanged = nil // Lists are the loop's pulse, and the answer of a member expires without a signal.
 	if !l.listing.Known {
 		if a.failing.Since.IsZero() && err != nil {
 			a.failing = planner.Unanswered{Since: time.Now(), Why: err.Error()}
@@ -253,7 +232,6 @@ func (t *term) recordListing(l *listed, err error) {
 		return
 	}
 	a.failing = planner.Unanswered{}
-	t.ObserveListing(t.Store.Read(), l.provider, l.listing)
 }
 
 // trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.

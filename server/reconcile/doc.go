@@ -1,7 +1,7 @@
 // Package reconcile is the control loop. It runs on the leader and launches, repairs and removes machines until every pool
 // matches its specification.
 //
-// [Loop] lists the providers' instances, lets [planner.Plan] decide, executes the actions and commits their results.
+// [Loop] lists the providers' instances, lets a [planner.Tracker] plan what has changed, executes the actions and commits their results.
 //
 // Invariants, each with a test:
 //   - Intent first: a machine's record and launch request are committed before the provider is called, and the call is repeated
@@ -17,6 +17,7 @@
 //     a time. A machine that fails to reboot is degraded and not asked again.
 //   - In a pool with spec.jobs, a machine drains until it is seen idle, unless it is lost, deleted or past jobs.finishWithin.
 //   - A pool's firewall group is in place before its first machine is launched, and outlives its last one.
+//   - A plan has exactly the actions of one over all machines, and there is none while nothing changes in a healthy cluster.
 //   - Whatever deletes, interrupts or spends from a budget starts only from a fresh plan. Other actions that are over a concurrency
 //     limit wait in a queue, for five seconds at most and only while the records of their pool and machine stay as they were.
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no

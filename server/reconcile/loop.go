@@ -37,7 +37,8 @@ type Providers interface {
 
 // Sessions reports which agents are connected to any member. Its methods do not block.
 type Sessions interface {
-	// Connected returns the machines with a session. complete is false if a member has not answered recently.
+	// Connected returns the machines with a session. complete is false if a member has not answered recently. The
+	// map does not change afterwards.
 	Connected() (machines map[string]bool, complete bool)
 	// Changed is closed at the next change.
 	Changed() <-chan struct{}
@@ -65,6 +66,8 @@ type Config struct {
 	Seed func(s *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// DesiredHash returns the hexadecimal hash of the desired state that a machine's agent would be given now. Required.
 	DesiredHash func(s *state.Snapshot, machineID string) string
+	// DesiredChanges returns the machines whose DesiredHash may differ between two snapshots, and whether that of others may too. Required.
+	DesiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)
 	// OpenSecret decrypts the secret of a demand URL. Default: such a demand is unknown.
 	OpenSecret func(*provisionrv1.Secret) ([]byte, error)
 	// Logger is required.
@@ -82,8 +85,10 @@ type Config struct {
 	OrphanGrace time.Duration
 	// TraceLaunch is called before a provider launches a machine, and its result afterwards. Default: nothing is traced.
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
-	// Planned is called after each plan. Default: plans are not counted.
+	// Planned is called after each plan that looked at a pool or found something to do. Default: plans are not counted.
 	Planned func()
+	// Audit, where set, makes the loop repeat each plan over all machines, and is called with any difference. For tests.
+	Audit func(difference string)
 	// Hook, where set, is called at every point between two steps that a crash could separate: OP.before, OP.called and
 	// OP.committed. For tests.
 	Hook func(point string)
@@ -98,7 +103,7 @@ type Loop struct {
 // New returns a loop.
 func New(c Config) (*Loop, error) {
 	if c.Member == "" || c.Leadership == nil || c.Store == nil || c.Providers == nil || c.Sessions == nil || c.Tokens == nil ||
-		c.Seed == nil || c.DesiredHash == nil || c.Logger == nil {
+		c.Seed == nil || c.DesiredHash == nil || c.DesiredChanges == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make a reconcile loop: a required field of its configuration is missing")
 	}
 	c.ListInterval = cmp.Or(c.ListInterval, 10*time.Second)

@@ -51,6 +51,7 @@ func (t *term) recordResult(r result) {
 		return
 	}
 	delete(t.inFlight, r.action.Key())
+	t.ObserveResult(r.action)
 	if !mayWait(r.action) {
 		t.unqueued--
 	}

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,9 @@ const (
 	maxInFlight = 256
 	// restBetweenPlans is the minimum pause between plans, which batches changes. Slow plans pause longer.
 	restBetweenPlans = 10 * time.Millisecond
+	// restPerPlan is how many times its own duration the loop rests after a plan, up to longRest, which bounds its share of a core.
+	restPerPlan = 20
+	longRest    = 2 * time.Second
 	// repeatEventAfter is how long a repeated event is suppressed.
 	repeatEventAfter = 10 * time.Minute
 	// maxSuppressed bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
@@ -29,7 +33,7 @@ const (
 // term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
 type term struct {
 	*Loop
-	planner.Memory
+	*planner.Tracker
 	workers sync.WaitGroup
 	market  *market
 	// results is read whenever the term does not plan; its senders give up when the term ends.
@@ -44,6 +48,9 @@ type term struct {
 	unqueued int
 	retries  map[string]retry
 	recorded map[string]time.Time
+	census   census
+	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
+	sessionsChanged <-chan struct{}
 	// demands are those of the last plan, by provider.
 	demands map[string]demand
 	// pendingEvents are recorded with the next plan.
@@ -64,8 +71,10 @@ type retry struct {
 }
 
 func newTerm(l *Loop) *term {
+	tracker := planner.NewTracker(l.DesiredChanges)
+	tracker.Audit = l.Audit
 	return &term{
-		Loop: l, Memory: planner.NewMemory(), market: newMarket(), results: make(chan result, 2*maxInFlight+16),
+		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
 		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight),
 		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
@@ -81,22 +90,19 @@ func (t *term) run(ctx context.Context) error {
 	for {
 		// Watch before reading, so that no change is missed.
 		changed := t.Store.Watch(state.TableCluster, state.TablePools, state.TableMachines, state.TableSlots, state.TableNetworks, state.TableProviders, state.TableProofs, state.TableRuns, state.TableWorkflows)
-		sessions := t.Sessions.Changed()
 		start := time.Now()
 		snapshot := t.Store.Read()
 		t.syncAccounts(ctx, snapshot)
-		connected, complete := t.Sessions.Connected()
-		t.Observe(snapshot, t.desiredHashIn(snapshot), connected, complete, start)
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
-		actions, wake := planner.Plan(t.view(snapshot), start)
-		t.Planned()
+		actions, wake := t.plan(snapshot, start)
+		sessions := t.sessionsChanged
 		for _, e := range t.pendingEvents {
 			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
 		}
 		t.pendingEvents = nil
 		t.queue = newQueue(snapshot, start)
 		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
-		settled, ok := t.pause(ctx, timer, max(restBetweenPlans, 2*time.Since(start)), wake)
+		settled, ok := t.pause(ctx, timer, t.restAfter(time.Since(start)), wake)
 		if !ok {
 			return ctx.Err()
 		}
@@ -122,6 +128,49 @@ func (t *term) run(ctx context.Context) error {
 			t.recordResult(<-t.results)
 		}
 	}
+}
+
+// plan returns the actions to take now, and when to plan again at the latest.
+func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Time) {
+	fresh := t.sessionsChanged == nil || isClosed(t.sessionsChanged)
+	if fresh {
+		t.readSessions()
+	}
+	plan := t.Plan(t.view(s), now)
+	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
+	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.Say }
+	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
+		t.Planned()
+		plan = t.Plan(t.view(s), now)
+	}
+	if plan.Pools > 0 || len(plan.Actions) > 0 {
+		t.Planned()
+	}
+	return plan.Actions, plan.Wake
+}
+
+// readSessions reports whether they differ from those that were read last.
+func (t *term) readSessions() bool {
+	t.sessionsChanged = t.Sessions.Changed()
+	return t.ObserveSessions(t.Sessions.Connected())
+}
+
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
+}
+
+// restAfter returns the pause after a plan that took so long. It is shorter if actions wait that only the next plan can start.
+func (t *term) restAfter(took time.Duration) time.Duration {
+	least := max(restBetweenPlans, 2*took)
+	if t.queue.needsPlan {
+		return least
+	}
+	return max(least, min(restPerPlan*took, longRest))
 }
 
 // pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
@@ -161,12 +210,8 @@ func (t *term) view(s *state.Snapshot) planner.View {
 		}
 	}
 	return planner.View{
-		Snapshot: s, Memory: t.Memory, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
+		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
 		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil, OrphanGrace: t.OrphanGrace,
-		DesiredHash: t.desiredHashIn(s),
+		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}
-}
-
-func (t *term) desiredHashIn(s *state.Snapshot) func(machineID string) string {
-	return func(id string) string { return t.DesiredHash(s, id) }
 }

@@ -49,7 +49,10 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 	c := reconcile.Config{
 		Member: "s1", Leadership: s, Store: w.store, Providers: &registry, Sessions: w, Tokens: s, Agents: s,
 		Logger: slog.New(slog.DiscardHandler), DesiredHash: DesiredHash,
-		Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) { return Seed(), nil },
+		// A hash depends only on the records of the machine's own slot and pool, and on secrets, which the loop follows anyway.
+		DesiredChanges: func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false },
+		Audit:          func(difference string) { w.t.Error(difference) },
+		Seed:           func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) { return Seed(), nil },
 		Hook: func(point string) {
 			if hook != nil {
 				hook(s, point)

@@ -26,7 +26,7 @@ func BenchmarkPlan(b *testing.B) {
 		"changed": func(m *provisionrv1.Machine) { m.Spec.PoolGeneration = 0 },
 	} {
 		b.Run(name, func(b *testing.B) {
-			view := crowd(b, change)
+			view, _ := crowd(b, 10, 1000, change)
 			now := epoch.Add(time.Hour)
 			for b.Loop() {
 				planner.Plan(view, now)
@@ -35,13 +35,50 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// crowd is a view of 10,000 machines with the proofs of each about itself and by its peers.
-func crowd(t testing.TB, change func(*provisionrv1.Machine)) planner.View {
+// BenchmarkTracker plans a pool of 10,000 after a write that may have changed any desired hash: to one machine, the same while a
+// rollout waits for it, and to the pool.
+func BenchmarkTracker(b *testing.B) {
+	for _, name := range []string{"machine", "rollout", "pool"} {
+		b.Run(name, func(b *testing.B) {
+			view, store := crowd(b, 1, 10000, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = m.Spec.Index != 1 })
+			put := func(row any) {
+				tx := store.Begin()
+				tx.Put(row)
+				if err := tx.Commit(); err != nil {
+					b.Fatal(err)
+				}
+				store.Publish()
+				view.Snapshot = store.Read()
+			}
+			put(&provisionrv1.Revision{Pool: "p0", Generation: 1, Spec: view.Snapshot.Pool("p0").GetSpec(), Proven: name != "rollout"})
+			tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, true })
+			connected := map[string]bool{}
+			for id := range view.Presence {
+				connected[id] = true
+			}
+			tracker.Ensured = view.Ensured
+			tracker.ObserveSessions(connected, true)
+			tracker.Plan(view, epoch)
+			var written any = view.Snapshot.Machine("m-p0-1")
+			if name == "pool" {
+				written = view.Snapshot.Pool("p0")
+			}
+			for b.Loop() {
+				put(written)
+				if actions := tracker.Plan(view, epoch).Actions; len(actions) > 0 {
+					b.Fatalf("got %v, want no action", actions[0])
+				}
+			}
+		})
+	}
+}
+
+// crowd is a view of pools of machines with the proofs of each about itself and by its peers.
+func crowd(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machine)) (planner.View, *state.Store) {
 	t.Helper()
-	const pools, size = 10, 1000
 	store := state.New()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelFailures})
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8", Provider: "local"}})
 	view := planner.View{
 		Memory: ensuredLocal(), DesiredHash: func(string) string { return "h" },
@@ -52,7 +89,7 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) planner.View {
 		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: pool, Generation: 1}, Spec: &provisionrv1.PoolSpec{
 			Size: size, Os: debian, Hardware: &provisionrv1.Hardware{Types: []string{"small"}}, Placement: &provisionrv1.Placement{Zones: []string{"a"}},
 		}})
-		for i := range uint32(size) {
+		for i := range size {
 			slot := fmt.Sprintf("%s-%d", pool, i+1)
 			id := "m-" + slot
 			m := &provisionrv1.Machine{
@@ -60,8 +97,10 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) planner.View {
 				Spec: &provisionrv1.MachineSpec{Pool: pool, Slot: slot, Index: i + 1, Provider: "local", Network: "local", PoolGeneration: 1,
 					Os: debian, Hardware: &provisionrv1.Hardware{Types: []string{"small"}}, Placement: &provisionrv1.Placement{Zones: []string{"a"}}},
 				Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, Since: timestamppb.New(epoch), SessionSeen: true,
-					Deadline: timestamppb.New(epoch.Add(2 * time.Hour)), ProviderId: "i-" + slot, Attempt: 1,
-					Agent: &provisionrv1.AgentStatus{Converged: true, DesiredHash: "h"}},
+					Deadline: timestamppb.New(epoch.Add(2 * time.Hour)), ProviderId: "i-" + slot, Attempt: 1, ProvenGeneration: 1,
+					Agent: &provisionrv1.AgentStatus{
+						Converged: true, DesiredHash: "h", ProvenHash: new("h"), TakesTurns: true, Level: state.LevelFailures,
+					}},
 			}
 			change(m)
 			tx.Put(m)
@@ -82,5 +121,5 @@ func crowd(t testing.TB, change func(*provisionrv1.Machine)) planner.View {
 	}
 	store.Publish()
 	view.Snapshot, view.Listings = store.Read(), map[string]planner.Listing{"local": listing}
-	return view
+	return view, store
 }

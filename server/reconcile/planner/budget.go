@@ -12,31 +12,52 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// budget is one pool in one plan. It decides what the pool's [poolview.Budget] is spent on.
+// budget is one pool as the planner keeps it, for as long as the pool's record and its set of slots stay the same. It decides what the
+// pool's [poolview.Budget] is spent on.
 type budget struct {
+	name string
+	// pool is nil once only the records of its machines are left.
 	pool   *provisionrv1.Pool
 	safety safety
 	// view includes what only the leader knows, and what this plan has decided so far.
 	view *poolview.Pool
-	// rollout is the part of the input for package change that comes from the pool's record.
+	// rollout is the input for package change. Its Slots are a buffer that plans reuse.
 	rollout change.Pool
-	// slots holds the pool's member slots that have at least one machine, by index.
-	slots map[uint32]*slot
-	// failures counts the machines that failed to come up, by index and generation.
-	failures map[try]int
-	// tried marks the slots whose machine received the newest generation in an early wave.
-	tried map[uint32]bool
 	// past caches earlier generations of the pool.
 	past map[uint64]*provisionrv1.Pool
 	// agentLevels caches the level that each generation needs of agents.
 	agentLevels map[uint64]uint32
+
+	// slots holds every index that has a slot or a machine, and ordered the same by index.
+	slots   map[uint32]*slot
+	ordered []*slot
+	// holders and heirs index the machines by id, and peers counts the live holders.
+	holders map[string]*provisionrv1.Machine
+	heirs   map[string]bool
+	peers   int
+	// stale are the slots to be planned, and unsettled those that are not [planner.calm].
+	stale, unsettled []*slot
+	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a rollout.
+	needsAll bool
+	// active is set if the pool must be planned even if no slot is stale.
+	active bool
+	// wake is when the decisions for the whole pool change by themselves. No slot's plan does before slotsWake.
+	wake, slotsWake time.Time
+
+	round
+}
+
+// round is the part of a budget that lasts for one plan.
+type round struct {
+	// considered are the slots that the decisions for the whole pool read, by index. They include the stale ones.
+	considered []*slot
 	// leaving counts machines in slots that were scaled away.
 	leaving int
 	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// watched holds until when machines are watched, by id. firstWave is made on demand.
-	watched   map[string]time.Time
-	firstWave *bool
+	// watched holds until when machines are watched, by id. firstWave and tried are made on demand.
+	watched          map[string]time.Time
+	firstWave, tried *bool
 	// upgrading is set while old agents are being upgraded, and none has failed to be.
 	upgrading bool
 	// served caches hasServer.
@@ -45,65 +66,37 @@ type budget struct {
 	lost []candidate
 }
 
-// try identifies the attempts to fill one slot with one generation.
-type try struct {
-	index      uint32
-	generation uint64
-}
-
 type candidate struct {
 	machine *provisionrv1.Machine
 	why     string
 	since   time.Time
 }
 
-// newBudget sorts a pool's machines into slots. p.holders and p.heirs must be set for that pool.
-func (p *planner) newBudget(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) *budget {
+// newBudget returns a pool of which all slots are stale.
+func newBudget(s *state.Snapshot, name string) *budget {
+	pool := s.Pool(name)
 	b := &budget{
-		pool: pool, safety: safetyOf(pool), slots: map[uint32]*slot{}, failures: map[try]int{}, tried: map[uint32]bool{}, past: map[uint64]*provisionrv1.Pool{},
-		agentLevels: map[uint64]uint32{},
-		view:        poolview.Of(p.Snapshot, pool), rollout: change.Of(p.Snapshot, pool), watched: map[string]time.Time{},
+		name: name, pool: pool, safety: safetyOf(pool), view: poolview.Of(s, pool), rollout: change.Of(s, pool), active: true,
+		past: map[uint64]*provisionrv1.Pool{}, agentLevels: map[uint64]uint32{},
+		slots: map[uint32]*slot{}, holders: map[string]*provisionrv1.Machine{}, heirs: map[string]bool{},
 	}
-	for _, m := range machines {
-		index, phase := m.GetSpec().GetIndex(), m.GetStatus().GetPhase()
-		if m.GetStatus().GetEvidence() != nil {
-			b.failures[try{index, m.GetSpec().GetPoolGeneration()}]++
+	b.needsAll = pool != nil && (underWay(b.rollout) || pool.GetSpec().GetJobs() != nil)
+	at := func(index uint32) *slot {
+		if b.slots[index] == nil {
+			b.slots[index] = &slot{index: index, member: state.IsMember(pool, index), readFrom: s}
+			b.ordered = append(b.ordered, b.slots[index])
+			b.mark(b.slots[index])
 		}
-		if !state.IsMember(pool, index) {
-			if phase != gone {
-				b.leaving++
-			}
-			if (phase == ready || phase == draining) && pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
-				b.leavers = append(b.leavers, m)
-			}
-			continue
-		}
-		s := b.slots[index]
-		if s == nil {
-			s = &slot{}
-			b.slots[index] = s
-		}
-		switch id := m.GetMetadata().GetName(); {
-		case phase == gone:
-		case p.holders[id] != nil:
-			s.holder = m
-		case p.heirs[id]:
-			s.heir = m
-		default:
-			s.leaving++
-		}
-		if release := m.GetStatus().GetRelease(); release == pool.GetMetadata().GetGeneration() {
-			b.tried[index] = true
-		}
+		return b.slots[index]
 	}
-	for number := range state.Numbers(pool) {
-		if s := b.slots[number]; s != nil {
-			p.checkNeedsHeir(b, s)
-		}
-		if s := b.view.Slot(number); s.Ready && s.Turn == nil && p.recall(s.Holder.GetMetadata().GetName()).MayInterrupt {
-			b.change(number, func(s *poolview.Slot) { s.Interrupting = true })
-		}
+	for row := range s.SlotsOf(name) {
+		at(row.GetIndex()).row = row
 	}
+	for m := range s.MachinesOf(name) {
+		slot := at(m.GetSpec().GetIndex())
+		slot.machines = append(slot.machines, m)
+	}
+	slices.SortFunc(b.ordered, byIndex)
 	return b
 }
 
@@ -112,6 +105,7 @@ func (b *budget) change(index uint32, edit func(*poolview.Slot)) {
 	s := b.view.Slot(index)
 	edit(&s)
 	b.view.Set(s)
+	b.slots[index].restless = true // The next plan takes the edit back.
 }
 
 // countReplacement notes that a slot's machine is being exchanged.
@@ -153,11 +147,11 @@ func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 // retryAfter returns how long a failed machine is kept before it is replaced. The delay grows with each failure of the same slot and
 // generation; a new generation is tried immediately.
 func (b *budget) retryAfter(m *provisionrv1.Machine) time.Duration {
-	made := try{m.GetSpec().GetIndex(), m.GetSpec().GetPoolGeneration()}
-	if made.generation != b.generationOf(made.index) {
+	index, generation := m.GetSpec().GetIndex(), m.GetSpec().GetPoolGeneration()
+	if generation != b.generationOf(index) {
 		return 0
 	}
-	return Backoff(b.failures[made], 10*time.Second, 10*time.Minute)
+	return Backoff(b.slots[index].failures(generation), 10*time.Second, 10*time.Minute)
 }
 
 // spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine with an heir waits for
@@ -170,7 +164,7 @@ func (b *budget) spend(p *planner) {
 	held := 0
 	for _, c := range b.lost {
 		s := b.slots[c.machine.GetSpec().GetIndex()]
-		if s != nil && s.heir != nil && s.living() {
+		if s.heir != nil && s.living() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)
 			}

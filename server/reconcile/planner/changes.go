@@ -95,12 +95,17 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
 	c.Done = c.Done || !p.hasTurns
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
-	c.Slots = make([]change.Slot, 0, len(b.slots))
-	for s := range b.view.Slots() {
-		if s.Member {
-			c.Slots = append(c.Slots, b.rolloutSlot(p, s, proven))
+	c.Slots = slices.Grow(c.Slots[:0], len(b.considered))
+	for _, s := range b.considered {
+		if !s.member || s.row == nil {
+			continue
 		}
+		if s.stale {
+			p.planning(s, func() { s.rollout = b.rolloutSlot(p, b.view.Slot(s.index), proven) })
+		}
+		c.Slots = append(c.Slots, s.rollout)
 	}
+	b.rollout.Slots = c.Slots
 	for _, m := range b.leavers {
 		if done, _ := p.drained(b, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
@@ -114,15 +119,15 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 // too, unless the settled generation is itself unproven.
 func (b *budget) generationOf(index uint32) uint64 {
 	r := b.rollout
-	fails := func(index uint32) bool { return b.failures[try{index, r.Settled}] > 0 }
+	fails := func(index uint32) bool { return b.slots[index].failures(r.Settled) > 0 }
 	switch {
 	case r.Settled == r.Generation, r.Halted != "":
-	case b.tried[index], fails(index) && r.Unproven[r.Settled]:
+	case b.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
 	case !fails(index), r.Paused != "":
 	case !r.NeedsApproval():
 		return r.Generation
-	case len(b.tried) == 0:
+	case !b.anyTried():
 		// The first of the failing slots stands in for the first wave.
 		for s := range b.view.Slots() {
 			if s.Index < index && s.Member && !s.Ready && fails(s.Index) {
@@ -132,6 +137,14 @@ func (b *budget) generationOf(index uint32) uint64 {
 		return r.Generation
 	}
 	return r.Settled
+}
+
+// anyTried reports whether a member's machine received the newest generation in an early wave.
+func (b *budget) anyTried() bool {
+	if b.tried == nil {
+		b.tried = new(slices.ContainsFunc(b.ordered, func(s *slot) bool { return s.tried(b.rollout.Generation) }))
+	}
+	return *b.tried
 }
 
 // withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
@@ -179,7 +192,7 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
 	out.AtRest = view.Ready && settled && !pending
-	if s.outdated != "" && b.failures[try{view.Index, out.Wanted}] == 0 {
+	if s.outdated != "" && s.failures(out.Wanted) == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
 	} else if !out.AtRest {

@@ -27,6 +27,12 @@ type EnsuredFirewall struct {
 	firewall, Previous *provider.Firewall
 }
 
+// compiledFirewall is the group that a pool should have.
+type compiledFirewall struct {
+	firewall *provider.Firewall
+	hash     string
+}
+
 // Groups is one list of a provider's firewall groups.
 type Groups struct {
 	// Known is set if the list is complete.
@@ -44,9 +50,12 @@ func (p *planner) planFirewalls() {
 		if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.usable(p.Snapshot.NetworkOf(pool)) {
 			continue
 		}
-		f := FirewallOf(p.Snapshot, pool, p.Snapshot.NetworkOf(pool))
 		uid, generation := pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
-		hash := firewallHash(uid, f)
+		if _, known := p.compiled[name]; !known {
+			f := FirewallOf(p.Snapshot, pool, p.Snapshot.NetworkOf(pool))
+			p.compiled[name] = compiledFirewall{&f, firewallHash(uid, f)}
+		}
+		f, hash := p.compiled[name].firewall, p.compiled[name].hash
 		done, ok := p.Firewalls[name]
 		switch {
 		case !ok || done.UID != uid || done.Generation != generation:
@@ -56,8 +65,8 @@ func (p *planner) planFirewalls() {
 			continue
 		}
 		p.add(Action{
-			Op: EnsureFirewall, Pool: name, Provider: providerName, Generation: generation, Firewall: &f,
-			Ensured: &EnsuredFirewall{Hash: hash, UID: uid, Generation: generation, firewall: &f, Previous: done.firewall},
+			Op: EnsureFirewall, Pool: name, Provider: providerName, Generation: generation, Firewall: f,
+			Ensured: &EnsuredFirewall{Hash: hash, UID: uid, Generation: generation, firewall: f, Previous: done.firewall},
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {

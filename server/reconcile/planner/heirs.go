@@ -14,18 +14,6 @@ import (
 // nameProofs are the assumptions that an heir cannot prove until it holds the slot's name.
 var nameProofs = []string{"dns.forward", "dns.reverse"}
 
-// slot describes the machines at one index of a pool.
-type slot struct {
-	// holder has the slot's name and heir will take it over. Either may be nil.
-	holder, heir *provisionrv1.Machine
-	// leaving counts the slot's earlier machines that still exist.
-	leaving int
-	// noticed and outdated are the reasons why the holder needs an heir.
-	noticed, outdated string
-	// prepared is set if the heir has nothing left to prove but the name.
-	prepared bool
-}
-
 // living reports whether the heir can still become ready.
 func (s *slot) living() bool {
 	switch s.heir.GetStatus().GetPhase() {
@@ -137,22 +125,22 @@ func (p *planner) prepared(b *budget, m *provisionrv1.Machine) bool {
 // maxUnavailable, but one is always allowed. Other heirs count against maxSurge.
 func (b *budget) planHeirs(p *planner) {
 	announced, surge := 0, 0
-	for index, s := range b.slots {
+	for _, s := range b.considered {
 		surge += s.leaving
 		switch {
 		case s.heir == nil:
 		case s.noticed != "":
 			announced++
-			b.countReplacement(index)
+			b.countReplacement(s.index)
 		default:
 			surge++
 		}
 	}
 	held := 0
-	for number := range state.Numbers(b.pool) {
-		s := b.slots[number]
-		switch {
-		case s == nil || s.holder == nil || !s.serves():
+	for _, s := range b.considered {
+		switch number := s.index; {
+		case s.heir == nil && s.noticed == "" && s.outdated == "":
+		case s.holder == nil || !s.serves():
 		case b.view.Slot(number).Hold != nil:
 		case s.heir != nil:
 			b.promoteHeir(p, s)

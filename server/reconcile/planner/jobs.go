@@ -42,10 +42,11 @@ func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 }
 
 // planSurvey plans to ask a pool's machines about their jobs, or to clear records that no longer apply.
-func (p *planner) planSurvey(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) {
-	name, every := pool.GetMetadata().GetName(), max(minPolling, pool.GetSpec().GetJobs().GetEvery().AsDuration())
-	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(pool, m) || m.GetStatus().GetJob() != nil }
-	if slices.ContainsFunc(machines, relevant) && p.due(p.Surveys[name].Ended.Add(every)) {
+func (p *planner) planSurvey(b *budget) {
+	name, every := b.name, max(minPolling, b.pool.GetSpec().GetJobs().GetEvery().AsDuration())
+	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(b.pool, m) || m.GetStatus().GetJob() != nil }
+	asks := slices.ContainsFunc(b.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
+	if asks && p.due(p.Surveys[name].Ended.Add(every)) {
 		p.add(Action{Op: Survey, Pool: name})
 	}
 }

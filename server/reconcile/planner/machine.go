@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// planMachine plans the next step of one machine. b is nil if its pool no longer exists.
+// planMachine plans the next step of one machine.
 func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
@@ -82,7 +82,7 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 // deleted returns why the machine must be terminated immediately, or "".
 func deleted(b *budget, m *provisionrv1.Machine) string {
 	switch {
-	case b == nil || b.pool.GetMetadata().GetDeleted() != nil:
+	case b.pool == nil || b.pool.GetMetadata().GetDeleted() != nil:
 		return "the pool was deleted"
 	case m.GetMetadata().GetDeleted() != nil:
 		return "the machine was deleted"

@@ -32,6 +32,8 @@ type Memory struct {
 	Blocked map[string]string
 	// observed is when Presence was last updated.
 	observed time.Time
+	// around counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
+	around map[failureDomain]*agentCount
 }
 
 // MachineMemory is the part of [Memory] that concerns one machine. A zero time means that the event has not happened.

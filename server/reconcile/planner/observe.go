@@ -9,30 +9,53 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Observe brings the memory up to date before a plan. connected holds the machines whose agents have a session, and complete is false
-// if a member has not told of its own.
-func (mem *Memory) Observe(s *state.Snapshot, desiredHash func(machineID string) string, connected map[string]bool, complete bool, now time.Time) {
-	mem.trackProgress(s, desiredHash, now)
-	mem.trackPresence(s, connected, complete, now)
-	mem.forgetDeleted(s)
+// sessions are the machines whose agents have a session. complete is false if a member has not told of its own.
+type sessions struct {
+	connected map[string]bool
+	complete  bool
 }
 
-// ObserveListing tracks, from a complete list of a provider, since when machines are down and instances are orphaned.
-func (mem *Memory) ObserveListing(s *state.Snapshot, providerName string, l Listing) {
-	for m := range s.Machines() {
-		id := m.GetMetadata().GetName()
-		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
-			continue
-		}
-		if known := mem.Machine(id); l.running(id) {
-			known.DownSince = time.Time{}
-		} else if known.DownSince.IsZero() {
-			known.DownSince = l.Started
+// observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent.
+func (mem *Memory) observe(v View, pools []*budget, agents sessions, now time.Time) {
+	var silent []*provisionrv1.Machine
+	for _, b := range pools {
+		for _, s := range b.stale {
+			for _, m := range s.machines {
+				if b.pool != nil && LiveRecord(m) {
+					mem.trackProgress(v, b.pool, m, now)
+				}
+				if mem.trackPresence(m, agents, now) {
+					silent = append(silent, m)
+				}
+			}
 		}
 	}
+	mem.trackMassSilence(silent)
+	for _, m := range silent {
+		mem.trackOutage(v.Snapshot, m, now)
+	}
+	mem.observed = now
+	mem.forgetDeleted(v.Snapshot)
+}
+
+// trackDown notes since when a complete list shows a machine as not running, and reports whether that is news.
+func (known *MachineMemory) trackDown(id string, l Listing) bool {
+	before := known.DownSince
+	if l.running(id) {
+		known.DownSince = time.Time{}
+	} else if before.IsZero() {
+		known.DownSince = l.Started
+	}
+	return !known.DownSince.Equal(before)
+}
+
+// trackOrphans notes since when the complete lists of a provider have shown instances without a record.
+func (mem *Memory) trackOrphans(s *state.Snapshot, providerName string, l Listing) {
 	for id := range l.Instances {
-		key := instanceKey(providerName, id)
-		if _, known := mem.Unexplained[key]; !known && !LiveRecord(s.Machine(id)) {
+		if LiveRecord(s.Machine(id)) {
+			continue
+		}
+		if key := instanceKey(providerName, id); mem.Unexplained[key].IsZero() {
 			mem.Unexplained[key] = l.Started
 		}
 	}
@@ -43,34 +66,28 @@ func (mem *Memory) ObserveListing(s *state.Snapshot, providerName string, l List
 	})
 }
 
-// trackProgress starts and stops the clocks of machines that differ from their desired state.
-func (mem *Memory) trackProgress(s *state.Snapshot, desiredHash func(machineID string) string, now time.Time) {
-	for pool := range s.Pools() {
-		for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
-			if !LiveRecord(m) {
-				continue
-			}
-			status, known := m.GetStatus(), mem.Machine(m.GetMetadata().GetName())
-			// An heir cannot be proven before it has the slot, so converging is enough.
-			arrived := status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
-				s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
-			// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
-			withheld := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
-			if arrived || withheld {
-				known.BehindSince = time.Time{}
-			} else if known.BehindSince.IsZero() {
-				known.BehindSince = now
-			}
-			known.trackMaintenance(s.InMaintenance(m), now)
-			mem.trackServices(pool, m, desiredHash, now)
-			known.MayInterrupt = mayInterrupt(m, desiredHash, known.MayInterrupt || mem.observed.IsZero())
-			if status.GetReboot() == nil {
-				known.RebootAsked = time.Time{}
-			}
-			if upToDate(s, status.GetAgent()) {
-				known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
-			}
-		}
+// trackProgress starts and stops the clocks of a machine that differs from its desired state.
+func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) {
+	s, desiredHash := v.Snapshot, v.DesiredHash
+	status, known := m.GetStatus(), mem.Machine(m.GetMetadata().GetName())
+	// An heir cannot be proven before it has the slot, so converging is enough.
+	arrived := status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
+		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
+	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
+	withheld := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+	if arrived || withheld {
+		known.BehindSince = time.Time{}
+	} else if known.BehindSince.IsZero() {
+		known.BehindSince = now
+	}
+	known.trackMaintenance(s.InMaintenance(m), now)
+	mem.trackServices(pool, m, desiredHash, now)
+	known.MayInterrupt = mayInterrupt(m, desiredHash, known.MayInterrupt || mem.observed.IsZero())
+	if status.GetReboot() == nil {
+		known.RebootAsked = time.Time{}
+	}
+	if upToDate(s, status.GetAgent()) {
+		known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
 	}
 }
 
@@ -114,39 +131,51 @@ func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) st
 	return before && !status.GetAgent().GetFailed() && status.GetAgent().GetDesiredHash() != desiredHash(m.GetMetadata().GetName())
 }
 
-// trackPresence records which agents are connected, and since when the others have been silent.
-func (mem *Memory) trackPresence(s *state.Snapshot, connected map[string]bool, complete bool, now time.Time) {
-	var missed []string
-	for m := range s.Machines() {
-		id := m.GetMetadata().GetName()
-		if !m.GetStatus().GetSessionSeen() || m.GetStatus().GetPhase() == gone {
+// trackPresence records whether a machine's agent is connected, or since when it has been silent. It reports whether it is silent.
+func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now time.Time) bool {
+	id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
+	before, known := mem.Presence[id]
+	if !m.GetStatus().GetSessionSeen() || phase == gone {
+		if known {
 			delete(mem.Presence, id)
-			continue
+			mem.around = nil
 		}
-		seen := mem.Presence[id]
-		switch {
-		case connected[id]:
-			if seen.BacksOff {
-				mem.LastReturn = now
-			}
-			if !seen.SilentSince.IsZero() || m.GetStatus().GetPhase() == unreachable {
-				seen.Back = now
-			}
-			seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
-			if m.GetStatus().GetPhase() == unreachable {
-				seen.Returned = now
-			}
-		case seen.SilentSince.IsZero():
-			seen = Presence{SilentSince: now, Unsure: !complete, BacksOff: mem.observed.IsZero(), Returned: seen.Returned}
-		default:
-			seen.Unsure = !complete
+		return false
+	}
+	seen := before
+	switch {
+	case agents.connected[id]:
+		if seen.BacksOff {
+			mem.LastReturn = now
 		}
-		mem.Presence[id] = seen
-		if !seen.Connected && m.GetStatus().GetPhase() <= degraded {
-			missed = append(missed, id)
+		if !seen.SilentSince.IsZero() || phase == unreachable {
+			seen.Back = now
+		}
+		seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
+		if phase == unreachable {
+			seen.Returned = now
+		}
+	case seen.SilentSince.IsZero():
+		seen = Presence{SilentSince: now, Unsure: !agents.complete, BacksOff: mem.observed.IsZero(), Returned: seen.Returned}
+	default:
+		seen.Unsure = !agents.complete
+	}
+	if !known || seen.Connected != before.Connected || !seen.Returned.Equal(before.Returned) {
+		mem.around = nil
+	}
+	mem.Presence[id] = seen
+	return !seen.Connected
+}
+
+// trackMassSilence notes that the servers may be what the agents miss: a leader that was frozen or cut off keeps its term, and finds
+// most agents gone.
+func (mem *Memory) trackMassSilence(silent []*provisionrv1.Machine) {
+	var missed []string
+	for _, m := range silent {
+		if m.GetStatus().GetPhase() <= degraded {
+			missed = append(missed, m.GetMetadata().GetName())
 		}
 	}
-	// A leader that was frozen or cut off keeps its term, and finds most agents gone.
 	if len(missed) > 1 && 2*len(missed) > len(mem.Presence) {
 		for _, id := range missed {
 			seen := mem.Presence[id]
@@ -154,17 +183,31 @@ func (mem *Memory) trackPresence(s *state.Snapshot, connected map[string]bool, c
 			mem.Presence[id] = seen
 		}
 	}
-	trackOutages(s, mem.Presence, mem.observed, now)
-	mem.observed = now
 }
 
-// forgetDeleted drops what is remembered of machines, pools, networks and providers that no longer exist.
+// forgetMachine drops what is remembered of a machine unless it has a live record.
+func (mem *Memory) forgetMachine(id string, m *provisionrv1.Machine) {
+	if !LiveRecord(m) {
+		delete(mem.Machines, id)
+		delete(mem.Presence, id)
+	}
+}
+
+// forgetMachines is forgetMachine for all.
+func (mem *Memory) forgetMachines(s *state.Snapshot) {
+	for id := range mem.Machines {
+		mem.forgetMachine(id, s.Machine(id))
+	}
+	for id := range mem.Presence {
+		mem.forgetMachine(id, s.Machine(id))
+	}
+}
+
+// forgetDeleted drops what the smaller tables remember of machines, pools, networks and providers that no longer exist.
 func (mem *Memory) forgetDeleted(s *state.Snapshot) {
 	noMachine := func(id string) bool { return !LiveRecord(s.Machine(id)) }
 	noPool := func(name string) bool { return s.Pool(name) == nil }
 	noNetwork := func(name string) bool { return s.Network(name) == nil }
-	deleteIf(mem.Machines, noMachine)
-	deleteIf(mem.Presence, noMachine)
 	deleteIf(mem.Health, noPool)
 	deleteIf(mem.Published, noPool)
 	deleteIf(mem.Surveys, noPool)

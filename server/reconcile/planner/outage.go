@@ -80,33 +80,32 @@ func cutOff(s *state.Snapshot, all map[failureDomain]*agentCount, m *provisionrv
 	return false
 }
 
-// trackOutages adds the time between last and now to Presence.CutOff of every agent that was in an outage.
-func trackOutages(s *state.Snapshot, presence map[string]Presence, last, now time.Time) {
-	var all map[failureDomain]*agentCount
-	for m := range s.Machines() {
-		id := m.GetMetadata().GetName()
-		seen, known := presence[id]
-		if !known || !stillUnreachable(m, seen) {
-			continue
-		}
-		if all == nil {
-			all = countAgents(s, presence)
-		}
-		if seen.cutOff {
-			seen.CutOff += now.Sub(later(last, seen.SilentSince))
-		}
-		seen.cutOff = cutOff(s, all, m)
-		presence[id] = seen
+// trackOutage adds the time since the last observation to Presence.CutOff of an agent that was in an outage.
+func (mem *Memory) trackOutage(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) {
+	id := m.GetMetadata().GetName()
+	seen := mem.Presence[id]
+	if !stillUnreachable(m, seen) {
+		return
 	}
+	if seen.cutOff {
+		seen.CutOff += now.Sub(later(mem.observed, seen.SilentSince))
+	}
+	seen.cutOff = cutOff(s, mem.agentsAround(s), m)
+	mem.Presence[id] = seen
+}
+
+// agentsAround returns the counts of all failure domains.
+func (mem *Memory) agentsAround(s *state.Snapshot) map[failureDomain]*agentCount {
+	if mem.around == nil {
+		mem.around = countAgents(s, mem.Presence)
+	}
+	return mem.around
 }
 
 // outageHold returns why a silent machine is not repaired yet, or "": an outage is in progress, or machines are returning from
 // one. Each return restarts the grace period of the others, up to ten periods in total.
 func (p *planner) outageHold(b *budget, m *provisionrv1.Machine) string {
-	if p.around == nil {
-		p.around = countAgents(p.Snapshot, p.Presence)
-	}
-	if cutOff(p.Snapshot, p.around, m) {
+	if cutOff(p.Snapshot, p.agentsAround(p.Snapshot), m) {
 		return "many machines are silent but seem to run, so a network outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, b.safety.silentAfter)

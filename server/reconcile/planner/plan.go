@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -14,24 +15,52 @@ import (
 )
 
 // Plan returns the actions to take now, and the time at which the plan changes even if the view does not (zero for never). It has
-// no side effects: the same view yields the same actions, and the caller skips those that are already in flight.
+// no side effects: the same view yields the same actions, and the caller skips those that are already in flight. It looks at every
+// machine, and so defines what a [Tracker] must yield.
 func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
-	level := v.Snapshot.FeatureLevel()
-	p := &planner{
-		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
-		busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, works: v.Snapshot.Works(),
+	return newPlanner(v, now, map[string]compiledFirewall{}).plan(readAll(v.Snapshot))
+}
+
+// readAll returns all pools by name, each set up to be planned without any shortcut.
+func readAll(s *state.Snapshot) (pools []*budget) {
+	for _, name := range slices.Sorted(maps.Keys(poolNames(s))) {
+		b := newBudget(s, name)
+		b.needsAll = true
+		b.read(s)
+		pools = append(pools, b)
 	}
+	return pools
+}
+
+// poolNames returns those of all pools, and of the deleted ones that still have machines on record.
+func poolNames(s *state.Snapshot) map[string]bool {
+	names := map[string]bool{}
+	for pool := range s.Pools() {
+		names[pool.GetMetadata().GetName()] = true
+	}
+	for m := range s.Machines() {
+		names[m.GetSpec().GetPool()] = true
+	}
+	return names
+}
+
+func newPlanner(v View, now time.Time, firewalls map[string]compiledFirewall) *planner {
+	level := v.Snapshot.FeatureLevel()
+	return &planner{
+		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
+		busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, compiled: firewalls,
+	}
+}
+
+// plan plans some pools, and all that belongs to none.
+func (p *planner) plan(pools []*budget) (actions []Action, wake time.Time) {
 	p.planNetworks()
 	p.planFirewalls()
-	pools := map[string]bool{}
-	for pool := range v.Snapshot.Pools() {
-		pools[pool.GetMetadata().GetName()] = true
-		p.planPool(pool)
+	if len(pools) > 0 {
+		p.works = p.Snapshot.Works()
 	}
-	for m := range v.Snapshot.Machines() {
-		if !pools[m.GetSpec().GetPool()] {
-			p.planMachine(nil, m)
-		}
+	for _, b := range pools {
+		p.planPool(b)
 	}
 	p.planOrphans()
 	return p.actions, p.wake
@@ -48,7 +77,7 @@ type planner struct {
 	hasTurns, storesFailures bool
 	// failures holds what this plan has found wrong with machines, by id. It is ahead of what their status says.
 	failures map[string]*provisionrv1.Failure
-	// holders and heirs index the machines of the pool being planned by id. peers counts its live holders, or is -1 until counted.
+	// holders and heirs index the machines of the pool being planned by id. peers counts its live holders.
 	holders map[string]*provisionrv1.Machine
 	heirs   map[string]bool
 	peers   int
@@ -59,12 +88,14 @@ type planner struct {
 		of     *provisionrv1.PoolSpec
 		proofs []string
 	}
-	// around counts silent agents per pool, provider and network. It is built on first use.
-	around map[failureDomain]*agentCount
+	// compiled caches the firewall groups, by pool.
+	compiled map[string]compiledFirewall
 	// works holds the workflow step in progress on each machine, by machine id.
 	works map[string]state.Work
 	// busy marks the machines for which this plan already has an action.
 	busy map[string]bool
+	// slots counts those that were planned.
+	slots int
 }
 
 func (p *planner) add(a Action) {
@@ -82,10 +113,16 @@ func (p *planner) due(t time.Time) bool {
 	if !t.After(p.now) {
 		return true
 	}
-	if p.wake.IsZero() || t.Before(p.wake) {
-		p.wake = t
-	}
+	p.wake = sooner(p.wake, t)
 	return false
+}
+
+// sooner returns the earlier of two times, where zero means never.
+func sooner(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // passed is due for a timestamp that may be unset.
@@ -144,48 +181,6 @@ func (p *planner) usable(n *provisionrv1.Network) bool {
 	return ok && done == n.GetMetadata().GetGeneration()
 }
 
-// planPool plans one pool: first its machines, then its free slots, then repairs and rollouts.
-func (p *planner) planPool(pool *provisionrv1.Pool) {
-	name := pool.GetMetadata().GetName()
-	machines := slices.Collect(p.Snapshot.MachinesOf(name))
-	// The highest index goes first when the pool shrinks.
-	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
-		return cmp.Compare(b.GetSpec().GetIndex(), a.GetSpec().GetIndex())
-	})
-	p.holders, p.heirs, p.peers = make(map[string]*provisionrv1.Machine, len(machines)), map[string]bool{}, -1
-	free := map[uint32]bool{}
-	for s := range p.Snapshot.SlotsOf(name) {
-		p.holders[s.GetHolder()] = nil
-		if s.GetHeir() != "" {
-			p.heirs[s.GetHeir()] = true
-		}
-		free[s.GetIndex()] = s.GetHolder() == ""
-	}
-	delete(p.holders, "")
-	for _, m := range machines {
-		if _, holds := p.holders[m.GetMetadata().GetName()]; holds {
-			p.holders[m.GetMetadata().GetName()] = m
-		}
-	}
-	b := p.newBudget(pool, machines)
-	for _, m := range machines {
-		p.planMachine(b, m)
-	}
-	if pool.GetMetadata().GetDeleted() != nil {
-		return
-	}
-	p.planExpiry(b)
-	p.planSurvey(pool, machines)
-	p.planScaling(pool)
-	room := slices.Contains(slices.Collect(maps.Values(free)), true) && p.hasRoom(pool)
-	for number := range state.Numbers(pool) {
-		if free[number] && room {
-			p.add(Action{Op: Create, Pool: name, Index: number, Generation: b.generationOf(number)})
-		}
-	}
-	b.spend(p)
-}
-
 // hasRoom reports whether the pool can have another machine, and plans a warning if it cannot.
 func (p *planner) hasRoom(pool *provisionrv1.Pool) bool {
 	err := p.Snapshot.Room(pool)
@@ -202,24 +197,19 @@ func (p *planner) planOrphans() {
 	if p.Snapshot.Cluster().GetIncarnation() > 1 {
 		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.Listings)) {
-		listing := p.Listings[name]
-		if !listing.Known {
+	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
+		name, id, _ := strings.Cut(key, "/")
+		instance, listed := p.Listings[name].Instances[id]
+		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) {
 			continue
 		}
-		for _, id := range slices.Sorted(maps.Keys(listing.Instances)) {
-			since, unexplained := p.Unexplained[instanceKey(name, id)]
-			if !unexplained || LiveRecord(p.Snapshot.Machine(id)) {
-				continue
-			}
-			orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
-			// A machine that was declared lost gets no grace period: its replacement may already be running.
-			if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(since.Add(grace)) {
-				p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
-				continue
-			}
-			p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: listing.Instances[id].ProviderID})
+		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
+		// A machine that was declared lost gets no grace period: its replacement may already be running.
+		if !p.Snapshot.Machine(id).GetStatus().GetLost() && !p.due(p.Unexplained[key].Add(grace)) {
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+			continue
 		}
+		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})
 	}
 }
 

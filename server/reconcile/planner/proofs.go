@@ -54,7 +54,7 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
 		}
 	}
-	live := p.livePeers()
+	live := p.peers
 	if p.live(p.holders[id]) {
 		live--
 	}
@@ -171,19 +171,6 @@ func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
 		}
 	}
 	return p.required.proofs
-}
-
-// livePeers counts the machines of the current pool that are expected to check their peers.
-func (p *planner) livePeers() int {
-	if p.peers < 0 {
-		p.peers = 0
-		for _, m := range p.holders {
-			if p.live(m) {
-				p.peers++
-			}
-		}
-	}
-	return p.peers
 }
 
 // live reports whether a holder in the current pool is expected to check its peers. Heirs check them too, but are not waited for.

@@ -20,8 +20,8 @@ func (b *budget) upgradeOldAgents(p *planner) {
 		return
 	}
 	var next *provisionrv1.Machine
-	for number := range state.Numbers(b.pool) {
-		m := b.slots[number].machine()
+	for _, s := range b.stale { // A slot with such an agent is restless.
+		m := s.holder
 		harm := b.harmOfOldAgent(p, m)
 		if harm == "" {
 			continue
@@ -82,12 +82,4 @@ func oldAgentFailure(pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisio
 // upToDate reports whether an agent is as new as the cluster can tell.
 func upToDate(s *state.Snapshot, agent *provisionrv1.AgentStatus) bool {
 	return agent.GetTakesTurns() && (s.FeatureLevel() < state.LevelAgents || agent.GetLevel() >= s.FeatureLevel())
-}
-
-// machine returns the slot's holder. The slot may be nil.
-func (s *slot) machine() *provisionrv1.Machine {
-	if s == nil {
-		return nil
-	}
-	return s.holder
 }

@@ -26,7 +26,8 @@ func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
 		leader := NewMemory()
 		leader.observed = now
 		leader.Machine("m-1").Upgraded = now.Add(-time.Hour)
-		leader.trackProgress(store.Read(), nil, now)
+		s := store.Read()
+		leader.trackProgress(View{Snapshot: s}, s.Pool("web"), s.Machine("m-1"), now)
 		if forgotten := leader.recall("m-1").Upgraded.IsZero(); forgotten != upgraded {
 			t.Errorf("agent upgraded: %v, request forgotten: %v", upgraded, forgotten)
 		}

@@ -53,6 +53,14 @@ func (l Listing) running(machineID string) bool {
 	return ok && live(i)
 }
 
+// sameAs reports whether another list says the same of a machine.
+func (l Listing) sameAs(other Listing, machineID string) bool {
+	a, b := l.Instances[machineID], other.Instances[machineID]
+	notices := sameNotice(a.Notice, b.Notice)
+	a.Notice, b.Notice = nil, nil
+	return a == b && notices && slices.Equal(l.Duplicates[machineID], other.Duplicates[machineID])
+}
+
 func live(i provider.Instance) bool {
 	return i.State == provider.Starting || i.State == provider.Running
 }

@@ -1,0 +1,59 @@
+package reconcile
+
+import (
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// population summarizes a provider's machines, to choose how often to list them.
+type population struct {
+	machines int
+	// changing counts those that start or stop, which needs fresh lists.
+	changing int
+}
+
+// census counts the machines of each provider, at a cost that grows with what is written. The zero value is ready.
+type census struct {
+	snapshot    *state.Snapshot
+	populations map[string]population
+}
+
+// at returns the populations in a snapshot, by provider. They are valid until the next call.
+func (c *census) at(s *state.Snapshot) map[string]population {
+	before := c.snapshot
+	c.snapshot = s
+	if before != nil {
+		if writes, known := s.Diff(before.Mark()); known {
+			for _, w := range writes {
+				if w.Table == state.TableMachines {
+					c.count(before.Machine(w.Name()), -1)
+					c.count(s.Machine(w.Name()), 1)
+				}
+			}
+			return c.populations
+		}
+	}
+	c.populations = map[string]population{}
+	for m := range s.Machines() {
+		c.count(m, 1)
+	}
+	return c.populations
+}
+
+// count adds a machine, which may be nil, n times.
+func (c *census) count(m *provisionrv1.Machine, n int) {
+	p := c.populations[m.GetSpec().GetProvider()]
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_UNSPECIFIED, provisionrv1.Phase_PHASE_GONE:
+		return
+	case provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_FAILED:
+	case provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED:
+	default:
+		p.changing += n
+	}
+	if p.machines += n; p.machines == 0 {
+		delete(c.populations, m.GetSpec().GetProvider())
+		return
+	}
+	c.populations[m.GetSpec().GetProvider()] = p
+}

@@ -1,0 +1,52 @@
+package planner
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// clone returns a memory whose entries for machines are its own.
+func (mem Memory) clone() Memory {
+	mem.Machines, mem.Presence, mem.around = maps.Clone(mem.Machines), maps.Clone(mem.Presence), nil
+	for id, known := range mem.Machines {
+		mem.Machines[id] = new(*known)
+	}
+	return mem
+}
+
+// audit repeats a plan over all machines, from the memory as it was before, and reports what differs.
+func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome) {
+	mem.forgetMachines(v.Snapshot)
+	mem.observe(v, readAll(v.Snapshot), t.agents, now)
+	v.Memory = mem
+	actions, wake := Plan(v, now)
+	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
+		t.Audit(fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
+	}
+	if !sooner(got.Wake, wake).Equal(got.Wake) {
+		t.Audit(fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
+	}
+	if len(t.Machines) != len(mem.Machines) || !maps.Equal(t.Presence, mem.Presence) {
+		t.Audit(fmt.Sprintf("%d machines and %v are known, want %d and %v", len(t.Machines), t.Presence, len(mem.Machines), mem.Presence))
+	}
+	for id, want := range mem.Machines {
+		if got := t.recall(id); got != *want {
+			t.Audit(fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
+		}
+	}
+}
+
+// spellOut returns all fields of each action.
+func spellOut(actions []Action) (lines []string) {
+	type fields Action
+	for _, a := range actions {
+		if a.Ensured != nil {
+			a.Reason, a.Firewall, a.Ensured = a.Ensured.Hash, nil, nil // Their addresses differ.
+		}
+		lines = append(lines, fmt.Sprint(fields(a)))
+	}
+	return lines
+}

@@ -1,0 +1,73 @@
+package planner
+
+import (
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+)
+
+// looksAround reports whether the plan of a slot that has no action may change with something other than what a [Tracker] follows for
+// it: its own records, proofs, memory, session, instance and desired hash, its witnesses, and the times that it waits for. Such a slot
+// is restless: every plan includes it. This errs on the side of true, and only the states that most machines are in must be false.
+func (p *planner) looksAround(b *budget, s *slot) bool {
+	for _, m := range s.machines {
+		status := m.GetStatus()
+		if status.GetPhase() != gone && m != s.holder || status.GetLost() {
+			return true
+		}
+		if status.GetEvidence() != nil && b.rollout.Settled != b.rollout.Generation {
+			return true // See generationOf.
+		}
+	}
+	m := s.holder
+	if m == nil {
+		return s.row != nil
+	}
+	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	seen, known := p.Presence[id]
+	switch pruned := p.recall(id).Pruned; {
+	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
+	case known && !seen.Connected: // It depends on the silence of others.
+	case status.GetReboot() != nil, s.noticed != "", !b.watched[id].IsZero(), b.harmOfOldAgent(p, m) != "":
+	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
+	case TakesJobs(b.pool, m) && s.rollout.Want.Kind != change.Nothing: // It waits for a survey.
+	default:
+		return false
+	}
+	return true
+}
+
+// underWay reports whether a pool's rollout may wait for machines that have nothing to do.
+func underWay(r change.Pool) bool {
+	return !r.Done || r.Settled != r.Generation || r.Members != r.Size || r.Halted != "" || r.Policy.GetMembersAtOnce() > 0
+}
+
+// calm reports whether a slot that is not restless adds nothing to the decisions for its pool, whatever its desired hash is. That holds
+// only unless [budget.needsAll] is set.
+func (p *planner) calm(b *budget, s *slot) bool {
+	if slices.ContainsFunc(s.machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetJob() != nil }) {
+		return false
+	}
+	if s.holder == nil {
+		return true
+	}
+	r, status, known := &s.rollout, s.holder.GetStatus(), p.recall(s.holder.GetMetadata().GetName())
+	switch {
+	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != change.Nothing, s.outdated != "":
+	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(change.Deadline(b.rollout.Policy))):
+	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // See converged.
+	case status.GetFacts().GetRebootRequired() != "" && b.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
+	default:
+		return true
+	}
+	return false
+}
+
+// desiredHash returns that of the slot's holder, or "" while the plan cannot depend on it.
+func (s *slot) desiredHash(v View) string {
+	if s.holder.GetStatus().GetAgent() == nil {
+		return ""
+	}
+	return v.DesiredHash(s.holder.GetMetadata().GetName())
+}

@@ -1,0 +1,297 @@
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// Tracker keeps a leader's [Memory] and makes its plans. Each has all the actions that [Plan] would return, and costs what has changed:
+//
+//   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
+//   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
+//     read the results that were kept of those that are not [planner.calm], or of all while a rollout is [underWay].
+//   - A write to a pool drops what was kept of it. Anything that is not known to be harmless drops everything.
+//
+// It keeps one entry for each slot on record.
+type Tracker struct {
+	Memory
+	// Audit, where set, makes each plan be repeated over all machines, and is called with any difference.
+	Audit func(difference string)
+
+	desiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)
+	// snapshot is the one that was planned last, or nil if nothing that was kept is valid.
+	snapshot *state.Snapshot
+	agents   sessions
+	// pools has an entry for each of [poolNames], which is nil if the pool must be read anew.
+	pools     map[string]*budget
+	firewalls map[string]compiledFirewall
+	// touched holds the machines with news since the last plan, by id.
+	touched map[string]bool
+}
+
+// Outcome is the result of a [Tracker]'s plan.
+type Outcome struct {
+	// Actions and Wake are as for [Plan], except that Wake may be too early.
+	Actions []Action
+	Wake    time.Time
+	// Pools and Slots count those that were planned.
+	Pools, Slots int
+}
+
+// NewTracker returns a Tracker with an empty memory. desiredChanges returns the machines whose desired hash may differ between two
+// snapshots, and whether that of others may too.
+func NewTracker(desiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)) *Tracker {
+	return &Tracker{
+		Memory: NewMemory(), desiredChanges: desiredChanges,
+		pools: map[string]*budget{}, firewalls: map[string]compiledFirewall{}, touched: map[string]bool{},
+	}
+}
+
+// Plan brings the memory up to date and plans. It ignores v.Memory.
+func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
+	if t.Audit != nil {
+		before := t.Memory.clone()
+		defer func() { t.audit(v, before, now, out) }()
+	}
+	anyHash := t.follow(v.Snapshot)
+	var pools []*budget
+	for name, b := range t.pools {
+		if b == nil {
+			b = newBudget(v.Snapshot, name)
+			t.pools[name] = b
+		}
+		if anyHash {
+			b.markRehashed(v)
+		}
+		b.markDue(now)
+		if len(b.stale) == 0 && !b.active && (b.wake.IsZero() || b.wake.After(now)) {
+			out.Wake = sooner(out.Wake, sooner(b.wake, b.slotsWake))
+			continue
+		}
+		b.read(v.Snapshot)
+		pools = append(pools, b)
+	}
+	slices.SortFunc(pools, func(a, b *budget) int { return cmp.Compare(a.name, b.name) })
+	t.observe(v, pools, t.agents, now)
+	v.Memory = t.Memory
+	p := newPlanner(v, now, t.firewalls)
+	actions, wake := p.plan(pools)
+	for _, b := range pools {
+		if b.pool == nil && !slices.ContainsFunc(b.ordered, func(s *slot) bool { return len(s.machines) > 0 }) {
+			delete(t.pools, b.name)
+		}
+	}
+	return Outcome{Actions: actions, Wake: sooner(out.Wake, wake), Pools: len(pools), Slots: p.slots}
+}
+
+// ObserveSessions takes the machines whose agents have a session, and reports whether that is news. complete is false if a member has
+// not told of its own. The map must not change afterwards.
+func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool {
+	before, news, kept := t.agents, t.agents.complete != complete, 0
+	t.agents = sessions{connected, complete}
+	for id := range connected {
+		if before.connected[id] {
+			kept++
+		} else {
+			t.touched[id], news = true, true
+		}
+	}
+	if kept == len(before.connected) {
+		return news
+	}
+	for id := range before.connected {
+		if !connected[id] {
+			t.touched[id] = true
+		}
+	}
+	return true
+}
+
+// ObserveListing takes the list of a provider that follows another.
+func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
+	if before.Known != l.Known || before.Capabilities != l.Capabilities {
+		t.snapshot = nil
+	}
+	if !l.Known {
+		return
+	}
+	for m := range s.Machines() {
+		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
+			continue
+		}
+		if id := m.GetMetadata().GetName(); t.Machine(id).trackDown(id, l) || !l.sameAs(before, id) {
+			t.touched[id] = true
+		}
+	}
+	t.trackOrphans(s, providerName, l)
+}
+
+// ObserveResult notes that an action has ended, so that the memory of its machine or pool may have changed.
+func (t *Tracker) ObserveResult(a Action) {
+	if a.Machine != "" {
+		t.touched[a.Machine] = true
+	}
+	if b := t.pools[a.Pool]; b != nil {
+		b.active = true
+	}
+}
+
+// follow marks what has changed since the last plan, and reports whether the desired hash of any other machine may have.
+func (t *Tracker) follow(s *state.Snapshot) (anyHash bool) {
+	before := t.snapshot
+	t.snapshot = s
+	if before == nil || !t.followWrites(before, s) {
+		t.startOver(s)
+	} else if before != s {
+		var machines map[string]bool
+		machines, anyHash = t.desiredChanges(before, s)
+		maps.Copy(t.touched, machines)
+	}
+	for id := range t.touched {
+		m := s.Machine(id)
+		t.forgetMachine(id, m)
+		t.markMachine(m)
+	}
+	t.touched = map[string]bool{} // A cleared map would keep the cost of its largest size.
+	return anyHash
+}
+
+// startOver drops all that was kept of earlier plans.
+func (t *Tracker) startOver(s *state.Snapshot) {
+	clear(t.pools)
+	for name := range poolNames(s) {
+		t.pools[name] = nil
+	}
+	clear(t.firewalls)
+	t.around = nil
+	t.forgetMachines(s)
+}
+
+// followWrites marks what was written between two snapshots. It reports false if that may concern everything.
+func (t *Tracker) followWrites(before, after *state.Snapshot) bool {
+	writes, known := after.Diff(before.Mark())
+	proofs, proofsKnown := after.DiffProofs(before.Mark())
+	if !known || !proofsKnown {
+		return false
+	}
+	for _, w := range proofs {
+		t.touched[w.Name()] = true
+	}
+	for _, w := range writes {
+		if !t.followWrite(w, before, after) {
+			return false
+		}
+	}
+	return true
+}
+
+func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool {
+	switch w.Table {
+	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys:
+		// No plan reads them.
+	case state.TableZones, state.TableWorkflows:
+		// Only restless slots read them.
+	case state.TableCluster:
+		// The record is also written with each change of DNS.
+		was, is := before.Cluster(), after.Cluster()
+		return was.GetFeatureLevel() == is.GetFeatureLevel() && was.GetPaused() == is.GetPaused() &&
+			was.GetIncarnation() == is.GetIncarnation()
+	case state.TableClaims:
+		clear(t.firewalls)
+	case state.TablePools, state.TableRevisions:
+		if row := cmp.Or(w.Row(after), w.Row(before)); row != nil {
+			t.pools[state.PoolOf(row)] = nil
+			clear(t.firewalls)
+		}
+	case state.TableSlots:
+		t.followSlot(before.Slot(w.Name()), after.Slot(w.Name()))
+	case state.TableMachines:
+		t.touched[w.Name()] = true
+		t.followMachine(before.Machine(w.Name()), after.Machine(w.Name()))
+	case state.TableRuns:
+		for _, s := range []*state.Snapshot{before, after} {
+			run, _ := w.Row(s).(*provisionrv1.WorkflowRun)
+			for _, part := range state.CurrentStep(run).GetMachines() {
+				t.touched[part.GetId()] = true
+			}
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+// followSlot takes two versions of a row, either of which may be nil.
+func (t *Tracker) followSlot(was, is *provisionrv1.Slot) {
+	if was != nil && is != nil && was.GetPool() == is.GetPool() && was.GetIndex() == is.GetIndex() {
+		t.markSlot(is.GetPool(), is.GetIndex())
+		return
+	}
+	for _, row := range []*provisionrv1.Slot{was, is} {
+		if row != nil {
+			t.pools[row.GetPool()] = nil
+		}
+	}
+}
+
+// followMachine takes two versions of a row, either of which may be nil. The newer one is among the touched.
+func (t *Tracker) followMachine(was, is *provisionrv1.Machine) {
+	t.markMachine(was)
+	a, b := was.GetStatus(), is.GetStatus()
+	if a.GetPhase() != b.GetPhase() || failureDomainsOf(was) != failureDomainsOf(is) {
+		t.around = nil
+	}
+	if a.GetAddress() != b.GetAddress() || a.GetAddress6() != b.GetAddress6() || LiveRecord(was) != LiveRecord(is) {
+		clear(t.firewalls)
+	}
+}
+
+// markMachine makes the slot of a machine stale. m may be nil.
+func (t *Tracker) markMachine(m *provisionrv1.Machine) {
+	if m != nil {
+		t.markSlot(m.GetSpec().GetPool(), m.GetSpec().GetIndex())
+	}
+}
+
+func (t *Tracker) markSlot(pool string, index uint32) {
+	if b := t.pools[pool]; b != nil && b.slots[index] != nil {
+		b.mark(b.slots[index])
+	} else {
+		t.pools[pool] = nil
+	}
+}
+
+// markRehashed makes the slots stale whose desired hash has changed and matters.
+func (b *budget) markRehashed(v View) {
+	matters := b.unsettled
+	if b.needsAll {
+		matters = b.ordered
+	}
+	for _, s := range matters {
+		if !s.stale && s.hash != s.desiredHash(v) {
+			b.mark(s)
+		}
+	}
+}
+
+// markDue makes the slots stale whose time has come.
+func (b *budget) markDue(now time.Time) {
+	if b.slotsWake.IsZero() || b.slotsWake.After(now) {
+		return
+	}
+	b.slotsWake = time.Time{}
+	for _, s := range b.ordered {
+		switch {
+		case s.stale, s.wake.IsZero():
+		case s.wake.After(now):
+			b.slotsWake = sooner(b.slotsWake, s.wake)
+		default:
+			b.mark(s)
+		}
+	}
+}
