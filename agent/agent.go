@@ -29,6 +29,7 @@ import (
 	"github.com/provisionr/provisionr/agent/watch"
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -74,6 +75,8 @@ type Parts struct {
 	Commands link.Runner
 	// Dialer reaches the servers. Nil means TCP.
 	Dialer link.Dialer
+	// Shelf lets simulated agents share their membership: see [cache.Cache.Share]. Optional.
+	Shelf *roster.Shelf
 	// Settled is called after each run that changed something, so that memory can be released. Optional.
 	Settled func()
 }
@@ -171,6 +174,9 @@ func New(c Config) (*Agent, error) {
 	a.proofs.last, a.proofs.done, a.proofs.examine = a.lastRun.Load, a.proven, c.Parts.Examine
 	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
 		return nil, err
+	}
+	if c.Parts.Shelf != nil {
+		a.cache.Share(c.Parts.Shelf)
 	}
 	if err := a.wire(boot); err != nil {
 		return nil, errors.Join(err, a.cache.Close())
@@ -286,8 +292,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	return context.Cause(loop)
 }
 
-// setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates the ready members in DNS
-// answers and whether the machine has its turn.
+// setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates DNS answers
+// and whether the machine has its turn.
 func (a *Agent) setDesired(s *desired.State) {
 	a.desiredMu.Lock()
 	defer a.desiredMu.Unlock()
@@ -349,6 +355,7 @@ func recoverAsError(err *error) {
 func (a *Agent) connected(server string) {
 	a.status.connected(server)
 	if server == "" {
+		a.saveCache() // From now on, nobody can tell the names again.
 		return
 	}
 	a.reporter.connected()

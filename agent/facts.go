@@ -27,20 +27,23 @@ func (a *Agent) reportFacts(force bool) {
 	a.reporter.setFacts(f, force)
 }
 
-// watchDisks reports how full the disks are until ctx ends, and saves a desired state that a full disk had no room for.
+// watchDisks reports how full the disks are until ctx ends, and saves a desired state that is only in memory.
 func (a *Agent) watchDisks(ctx context.Context) error {
-	if a.config.Parts.Filesystems == nil {
-		return nil
-	}
 	for tick := time.Tick(disksEvery); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick:
 		}
-		a.reportFacts(false)
-		if err := a.cache.Flush(); err != nil {
-			a.config.Logger.Warn("cannot save the desired state", "error", err)
+		if a.config.Parts.Filesystems != nil {
+			a.reportFacts(false)
 		}
+		a.saveCache()
+	}
+}
+
+func (a *Agent) saveCache() {
+	if err := a.cache.Flush(); err != nil {
+		a.config.Logger.Warn("cannot save the desired state", "error", err)
 	}
 }

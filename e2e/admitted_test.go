@@ -101,7 +101,7 @@ func usable(objects []*provisionrv1.Object) error {
 		}
 		c, err := compiler.Compile(store.Read(), "m-"+spec.Name(o))
 		if err == nil {
-			_, err = desired.Decode(c.Desired, c.Body, agent.Validate)
+			_, err = desired.Decode(c.Desired(), c.Body, agent.Validate)
 		}
 		all = append(all, err)
 	}

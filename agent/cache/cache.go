@@ -3,7 +3,8 @@
 // Each component is a file named by its SHA-256. One more file lists them and ends with its own checksum. A file that fails its
 // checksum counts as missing. Writes are atomic and the list is written last, so a crash leaves the old state or the new one.
 //
-// A full disk must not cut a machine off from its servers, so what finds no room stays in memory until [Cache.Flush] can write it.
+// Two things stay in memory until [Cache.Flush]: what finds no room, since a full disk must not cut a machine off from its servers, and
+// updates that only change DNS answers, of which a large pool has many.
 package cache
 
 import (
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"sync"
 	"syscall"
@@ -22,6 +24,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -34,12 +37,16 @@ const (
 
 // Cache is the desired state on disk. It is safe for concurrent use.
 type Cache struct {
-	root     *os.Root
-	validate func(*desired.State, *desired.Validator)
+	root    *os.Root
+	decoder desired.Decoder
+	// shared is set by [Cache.Share].
+	shared bool
 
 	mu      sync.Mutex
 	have    map[string]bool // hashes of the components that were intact when last read
 	desired *agentv1.Desired
+	// state is desired as decoded, or nil. Callers get copies. The components of its membership need not be in have.
+	state *desired.State
 	// unsaved holds the components that are only in memory, by hash, and dirty says the same of desired.
 	unsaved map[string][]byte
 	dirty   bool
@@ -55,15 +62,25 @@ func Open(dir string, validate func(*desired.State, *desired.Validator)) (*Cache
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot open cache: %w", err)
 	}
-	c := &Cache{root: root, validate: validate, have: make(map[string]bool), unsaved: make(map[string][]byte)}
+	c := newCache(root, validate)
 	if err := c.load(); err != nil {
 		return nil, errors.Join(errs.New(errs.Internal, "cannot load cache: %w", err), root.Close())
 	}
 	return c, nil
 }
 
-// Close releases the directory.
-func (c *Cache) Close() error { return c.root.Close() }
+func newCache(root *os.Root, validate func(*desired.State, *desired.Validator)) *Cache {
+	c := &Cache{root: root, have: make(map[string]bool), unsaved: make(map[string][]byte)}
+	c.decoder = desired.Decoder{Body: c.body, Validate: validate, Shelf: &roster.Shelf{}}
+	return c
+}
+
+// Share is for thousands of simulated agents in one process: their caches keep one copy of the membership, and write nothing. Call it
+// before any other method.
+func (c *Cache) Share(shelf *roster.Shelf) { c.decoder.Shelf, c.shared = shelf, true }
+
+// Close flushes the cache and releases the directory.
+func (c *Cache) Close() error { return errors.Join(c.Flush(), c.root.Close()) }
 
 // Read returns the desired state in a cache directory that another process may be using; it changes nothing.
 // The result is nil if no complete state exists.
@@ -73,7 +90,7 @@ func Read(dir string, validate func(*desired.State, *desired.Validator)) (*desir
 		return nil, errs.New(errs.NotFound, "cannot open cache: %w", err)
 	}
 	defer root.Close()
-	c := &Cache{root: root, validate: validate, have: make(map[string]bool)}
+	c := newCache(root, validate)
 	data, err := c.read(desiredFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -146,11 +163,20 @@ func matches(body, hash []byte) bool {
 func (c *Cache) Have() [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	hashes := make([][]byte, 0, len(c.have))
-	for h := range c.have {
+	var hashes [][]byte
+	for h := range c.known() {
 		hashes = append(hashes, []byte(h))
 	}
 	return hashes
+}
+
+// known returns a new set of the hashes of all components.
+func (c *Cache) known() map[string]bool {
+	known := maps.Clone(c.have)
+	for p := range c.state.MemberParts() {
+		known[string(p.Ref.Hash)] = true
+	}
+	return known
 }
 
 // Missing returns the hashes of the components of d that are not in the cache, each once, in the order of d.
@@ -162,9 +188,9 @@ func (c *Cache) Missing(d *agentv1.Desired) [][]byte {
 
 func (c *Cache) missing(d *agentv1.Desired) [][]byte {
 	var missing [][]byte
-	seen := make(map[string]bool)
+	seen := c.known()
 	for _, ref := range d.Components {
-		if h := string(ref.Hash); !c.have[h] && !seen[h] {
+		if h := string(ref.Hash); !seen[h] {
 			seen[h] = true
 			missing = append(missing, ref.Hash)
 		}
@@ -185,7 +211,9 @@ func (c *Cache) Put(hash, body []byte) error {
 	if c.have[string(hash)] {
 		return nil
 	}
-	if err := c.write(componentPath(string(hash)), body); full(err) {
+	if c.shared {
+		c.unsaved[string(hash)] = body
+	} else if err := c.write(componentPath(string(hash)), body); full(err) {
 		c.unsaved[string(hash)] = body
 	} else if err != nil {
 		return errs.New(errs.Internal, "cannot store component: %w", err)
@@ -207,47 +235,81 @@ func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(e
 func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state, err := desired.Decode(d, c.body, c.validate)
+	state, err := c.decoder.Decode(d)
 	if err != nil {
 		return nil, err
 	}
-	err = c.save(d)
-	if err != nil && !full(err) {
-		return nil, errs.New(errs.Internal, "cannot store desired state: %w", err)
+	return c.commit(state, false)
+}
+
+// Update is Commit for a change of the state that was committed last.
+func (c *Cache) Update(u *agentv1.Update) (*desired.State, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.state == nil {
+		return nil, errs.New(errs.Invalid, "cannot update desired state: there is none")
 	}
-	outdated := !bytes.Equal(c.desired.GetHash(), d.Hash)
-	c.desired, c.dirty = d, err != nil
+	state, err := c.decoder.Update(c.state, u)
+	if err != nil {
+		return nil, err
+	}
+	onlyNames := len(u.Hash) == 0 && len(u.Components) == 0 && u.Wait == c.state.Wait && proto.Equal(u.Hold, c.state.Hold)
+	return c.commit(state, onlyNames)
+}
+
+// commit makes a state the current one, and saves it unless that may wait.
+func (c *Cache) commit(state *desired.State, later bool) (*desired.State, error) {
+	d := state.Desired()
+	saved, outdated := false, !bytes.Equal(c.desired.GetHash(), d.Hash)
+	if !later && !c.shared {
+		err := c.save(d, state)
+		if saved = err == nil; !saved && !full(err) {
+			return nil, errs.New(errs.Internal, "cannot store desired state: %w", err)
+		}
+	}
+	c.desired, c.state, c.dirty = d, state, !saved && !c.shared
 	if c.dirty && outdated {
 		// After a restart, the agent would take the machine back to the state on disk.
 		if err := c.root.Remove(desiredFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, errs.New(errs.Internal, "cannot drop outdated desired state: %w", err)
 		}
 	}
-	return state, c.prune()
+	if later || c.dirty && !outdated {
+		return new(*state), nil // The list on disk still needs its components.
+	}
+	return new(*state), c.prune()
 }
 
-// Flush writes the desired state if the disk had no room for it before. A disk that is still full is not an error.
+// Flush writes the desired state if it is only in memory. A disk that is full is not an error.
 func (c *Cache) Flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.dirty || c.desired == nil {
 		return nil
 	}
-	err := c.save(c.desired)
-	if c.dirty = err != nil; full(err) {
+	err := c.save(c.desired, c.state)
+	switch c.dirty = err != nil; {
+	case full(err):
 		return nil
+	case err != nil:
+		return err
 	}
-	return err
+	return c.prune()
 }
 
 // save writes the components of d that are only in memory, and then d.
-func (c *Cache) save(d *agentv1.Desired) error {
+func (c *Cache) save(d *agentv1.Desired, state *desired.State) error {
 	for _, ref := range d.Components {
 		hash := string(ref.Hash)
-		if body, ok := c.unsaved[hash]; ok {
+		body, ok := c.unsaved[hash]
+		if !c.have[hash] {
+			body, ok = memberBody(state, ref.Hash)
+		}
+		if ok {
 			if err := c.write(componentPath(hash), body); err != nil {
 				return err
 			}
+			c.have[hash] = true
 			delete(c.unsaved, hash)
 		}
 	}
@@ -265,12 +327,19 @@ func (c *Cache) prune() error {
 	for _, ref := range c.desired.Components {
 		keep[string(ref.Hash)] = true
 	}
+	for p := range c.state.MemberParts() {
+		if hash := string(p.Ref.Hash); c.unsaved[hash] != nil {
+			keep[hash] = false // The state has a copy.
+		}
+	}
 	for h := range c.have {
 		if keep[h] {
 			continue
 		}
-		if err := c.root.Remove(componentPath(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return errs.New(errs.Internal, "cannot drop component: %w", err)
+		if _, inMemory := c.unsaved[h]; !inMemory {
+			if err := c.root.Remove(componentPath(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return errs.New(errs.Internal, "cannot drop component: %w", err)
+			}
 		}
 		delete(c.have, h)
 		delete(c.unsaved, h)
@@ -285,19 +354,29 @@ func (c *Cache) Load() *desired.State {
 	if c.desired == nil {
 		return nil
 	}
-	state, err := desired.Decode(c.desired, c.body, c.validate)
+	state, err := c.decoder.Decode(c.desired)
 	if err != nil {
 		// Written by an agent of another version, or damaged since it was opened: the server sends it again.
-		c.desired = nil
+		c.desired, c.state = nil, nil
 		return nil
 	}
-	return state
+	c.state = state
+	return new(*state)
+}
+
+func memberBody(s *desired.State, hash []byte) ([]byte, bool) {
+	for p := range s.MemberParts() {
+		if bytes.Equal(p.Ref.Hash, hash) {
+			return p.Body, true
+		}
+	}
+	return nil, false
 }
 
 // body reads a component, and forgets it if it is corrupt.
 func (c *Cache) body(hash []byte) ([]byte, bool) {
 	if !c.have[string(hash)] {
-		return nil, false
+		return memberBody(c.state, hash)
 	}
 	if body, ok := c.unsaved[string(hash)]; ok {
 		return body, true

@@ -1,15 +1,12 @@
 package desired
 
 import (
-	"bytes"
-	"cmp"
 	"crypto/sha256"
-	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -19,13 +16,11 @@ const (
 	MaxComponent  = 16 << 20
 )
 
-// Names of components. members/POOL/CHUNK lists some of a pool's members, and ready/POOL/CHUNK the ready ones among them.
+// Names of the components other than membership.
 const (
-	machineName   = "machine"
-	poolName      = "pool"
-	vpnName       = "vpn"
-	membersPrefix = "members/"
-	readyPrefix   = "ready/"
+	machineName = "machine"
+	poolName    = "pool"
+	vpnName     = "vpn"
 )
 
 // Check reports whether a Desired message is well formed, before any component is asked for.
@@ -49,67 +44,106 @@ func Check(d *agentv1.Desired) error {
 	return nil
 }
 
-// slot names a member of a pool.
-type slot struct {
-	pool  string
-	index uint32
+// Decoder builds states. All its errors have kind errs.Invalid.
+type Decoder struct {
+	// Body returns a component's body by its hash.
+	Body func(hash []byte) ([]byte, bool)
+	// Validate checks the resources' settings.
+	Validate func(*State, *Validator)
+	// Shelf has the membership that need not be decoded again.
+	Shelf *roster.Shelf
 }
 
-// Decode builds the State for a Desired message. Body returns a component's body by its hash. Unknown components, which a newer
-// server may send, are ignored. Validate checks the resources' settings. All errors have kind errs.Invalid.
+// Decode is [Decoder.Decode] for a single state.
 func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool), validate func(*State, *Validator)) (*State, error) {
+	return Decoder{body, validate, &roster.Shelf{}}.Decode(d)
+}
+
+// Decode builds the State for a Desired message. Unknown components, which a newer server may send, are ignored.
+func (dec Decoder) Decode(d *agentv1.Desired) (*State, error) {
 	if err := Check(d); err != nil {
 		return nil, err
 	}
-	s := &State{
-		Hash: bytes.Clone(d.Hash), PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold,
-		Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}, Members: make(map[string][]*agentv1.Member),
-	}
-	revision, ready, vpn := sha256.New(), map[slot]bool{}, &agentv1.VpnComponent{}
+	parts, rosters := map[string][]roster.Part{}, map[string]*roster.Roster{}
 	for _, ref := range d.Components {
-		revision.Write(append(append([]byte(ref.Name), 0), ref.Hash...))
-		var into proto.Message
-		chunk := &agentv1.MemberChunk{}
-		switch {
-		case ref.Name == machineName:
-			into = s.Machine
-		case ref.Name == poolName:
-			into = s.Pool
-		case ref.Name == vpnName:
-			into = vpn
-		case strings.HasPrefix(ref.Name, membersPrefix), strings.HasPrefix(ref.Name, readyPrefix):
-			into = chunk
-		default:
-			continue
-		}
-		data, ok := body(ref.Hash)
-		if !ok {
-			return nil, errs.New(errs.Invalid, "cannot decode desired state: the body of component %s is missing", ref.Name)
-		}
-		if err := proto.Unmarshal(data, into); err != nil {
-			return nil, errs.New(errs.Invalid, "cannot decode component %s: %w", ref.Name, err)
-		}
-		switch {
-		case into != chunk:
-		case strings.HasPrefix(ref.Name, readyPrefix):
-			for _, m := range chunk.Members {
-				ready[slot{chunk.Pool, m.GetIndex()}] = true
-			}
-		default:
-			s.Members[chunk.Pool] = append(s.Members[chunk.Pool], chunk.Members...)
+		if pool, ok := roster.PoolOf(ref.Name); ok {
+			parts[pool] = append(parts[pool], roster.Part{Ref: ref})
 		}
 	}
-	s.Revision, s.VPN = revision.Sum(nil), vpn.Nodes
-	for pool, members := range s.Members {
-		for _, m := range members {
-			m.Ready = ready[slot{pool, m.GetIndex()}]
+	for pool := range parts {
+		var err error
+		if rosters[pool], err = dec.roster(pool, parts[pool]); err != nil {
+			return nil, err
 		}
-		slices.SortStableFunc(members, func(a, b *agentv1.Member) int { return cmp.Compare(a.GetIndex(), b.GetIndex()) })
 	}
-	v := &Validator{seen: map[[2]string]bool{}}
-	validateCommon(s, v)
-	if validate(s, v); v.err != nil {
-		return nil, v.err
+	s := newState(d, rosters)
+	if err := dec.settings(s); err != nil {
+		return nil, err
 	}
 	return s, nil
+}
+
+// roster returns the membership of a pool from its components, which have no bodies yet.
+func (dec Decoder) roster(pool string, parts []roster.Part) (*roster.Roster, error) {
+	return dec.Shelf.Get(roster.Digest(parts), func() (r *roster.Roster, err error) {
+		for i, p := range parts {
+			if parts[i].Body, err = dec.body(p.Ref); err != nil {
+				return nil, err
+			}
+		}
+		if r, err = roster.Decode(pool, parts); err != nil {
+			return nil, err
+		}
+		return r, validateMembers(pool, r.Members)
+	})
+}
+
+// newState returns a state that still lacks the machine, the pool and the VPN.
+func newState(d *agentv1.Desired, rosters map[string]*roster.Roster) *State {
+	s := &State{
+		Hash: d.Hash, PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold,
+		Members: make(map[string][]*agentv1.Member, len(rosters)), desired: d, rosters: rosters,
+	}
+	for pool, r := range rosters {
+		s.Members[pool] = r.Members
+	}
+	revision, line := sha256.New(), []byte(nil)
+	for _, ref := range d.Components {
+		line = append(append(append(line[:0], ref.Name...), 0), ref.Hash...)
+		revision.Write(line)
+	}
+	s.Revision = revision.Sum(nil)
+	return s
+}
+
+// settings decodes the machine, the pool and the VPN into s, and validates them.
+func (dec Decoder) settings(s *State) error {
+	vpn := &agentv1.VpnComponent{}
+	s.Machine, s.Pool = &agentv1.MachineComponent{}, &agentv1.PoolComponent{}
+	known := map[string]proto.Message{machineName: s.Machine, poolName: s.Pool, vpnName: vpn}
+	for _, ref := range s.desired.Components {
+		if known[ref.Name] == nil {
+			continue
+		}
+		data, err := dec.body(ref)
+		if err != nil {
+			return err
+		}
+		if err := proto.Unmarshal(data, known[ref.Name]); err != nil {
+			return errs.New(errs.Invalid, "cannot decode component %s: %w", ref.Name, err)
+		}
+	}
+	s.VPN = vpn.Nodes
+	v := &Validator{seen: map[[2]string]bool{}}
+	validateCommon(s, v)
+	dec.Validate(s, v)
+	return v.err
+}
+
+func (dec Decoder) body(ref *agentv1.ComponentRef) ([]byte, error) {
+	data, ok := dec.Body(ref.Hash)
+	if !ok {
+		return nil, errs.New(errs.Invalid, "cannot decode desired state: the body of component %s is missing", ref.Name)
+	}
+	return data, nil
 }

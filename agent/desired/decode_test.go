@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -90,8 +91,8 @@ func TestDecode(t *testing.T) {
 	for _, m := range s.Members["zk"] {
 		order = append(order, m.Name)
 	}
-	if !slices.Equal(order, []string{"zk-1", "zk-2", "zk-3"}) || len(s.Peers()) != 1 || s.PoolGeneration != 4 {
-		t.Errorf("members %v, peers %v", order, s.Peers())
+	if !slices.Equal(order, []string{"zk-1", "zk-2", "zk-3"}) || len(prove.Sample(s)) != 1 || s.PoolGeneration != 4 {
+		t.Errorf("members %v, peers %v", order, prove.Sample(s))
 	}
 	if m := s.Members["zk"]; !m[0].Ready || m[1].Ready || m[2].Ready {
 		t.Errorf("ready: %v", m)
@@ -155,6 +156,6 @@ func FuzzDecode(f *testing.F) {
 		if s.Machine == nil || s.Pool == nil || strings.ContainsAny(s.Machine.Fqdn, " /\n") {
 			t.Errorf("accepted %v", s.Machine)
 		}
-		s.Peers()
+		prove.Sample(s)
 	})
 }

@@ -9,13 +9,14 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/vitals"
+	"github.com/provisionr/provisionr/internal/roster"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // State is a complete desired state.
 type State struct {
-	// Hash identifies the state to converge to. The server computes it from all components except the readiness of members.
+	// Hash identifies the state to converge to. The server leaves out the readiness of members, and those that the machine does not read.
 	Hash []byte
 	// Revision is the SHA-256 of all components' names and hashes. A new Revision with the same Hash changes only DNS answers.
 	Revision []byte
@@ -27,7 +28,8 @@ type State struct {
 	Hold    *agentv1.Hold
 	Machine *agentv1.MachineComponent
 	Pool    *agentv1.PoolComponent
-	// Members holds the slots of the machine's pool and of each pool that it refers to, by pool name and sorted by index.
+	// Members holds the slots of the machine's pool and of each pool that it refers to, by pool name and sorted by index. A resource may depend
+	// only on those that Hash covers: the pools that the spec names, and what package roster selects. An unchanged member keeps its pointer.
 	Members map[string][]*agentv1.Member
 	// VPN are all nodes of the machine's WireGuard network, this machine included.
 	VPN []*agentv1.VpnNode
@@ -45,6 +47,10 @@ type State struct {
 	Initializations Initializations
 	// Vitals follows the machine's units across states. It may be nil.
 	Vitals *vitals.Monitor
+
+	// desired lists the components, and rosters holds those of Members.
+	desired *agentv1.Desired
+	rosters map[string]*roster.Roster
 }
 
 // Monitor returns Vitals or, outside a running agent, a monitor without a history.
@@ -88,15 +94,4 @@ type Programs interface {
 	// Program returns the path of the program for this machine's architecture, downloading and verifying it if needed. The error is
 	// errs.Unavailable while no server is reachable.
 	Program(ctx context.Context, name string) (path string, err error)
-}
-
-// Peers returns the other members of the machine's own pool that have an address and a machine.
-func (s *State) Peers() []*agentv1.Member {
-	var peers []*agentv1.Member
-	for _, m := range s.Members[s.Machine.GetPool()] {
-		if m.MachineId != "" && m.MachineId != s.Machine.MachineId && m.Address != "" {
-			peers = append(peers, m)
-		}
-	}
-	return peers
 }

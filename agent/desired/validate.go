@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Validator finds the first value of a state that could harm the machine. Servers have validated the manifest; this second look only
@@ -60,18 +61,22 @@ func validateCommon(s *State, v *Validator) {
 	for _, secret := range s.Pool.Secrets {
 		v.Each("secret", label, secret.Name)
 	}
-	for pool, members := range s.Members {
-		v.Each("pool name", isHost, pool)
-		for _, m := range members {
-			v.Each("name of a member", isHost, m.Name, m.Fqdn)
-			v.Optional("address of a member", IsAddress, m.Address, m.VpnAddress)
-			v.Each("further address of a member", IsAddress, m.FurtherAddresses...)
-		}
-	}
 	// An unknown type of check is accepted here and fails when it runs.
 	for _, c := range s.Pool.Checks {
 		v.Each("check", label, c.Name)
 		v.Once("check", c.Name)
 		v.Require(!strings.ContainsRune(strings.Join(c.Command, ""), 0), "command of check %s", c.Name)
 	}
+}
+
+// validateMembers checks members that are new to the machine.
+func validateMembers(pool string, members []*agentv1.Member) error {
+	var v Validator
+	v.Each("pool name", isHost, pool)
+	for _, m := range members {
+		v.Each("name of a member", isHost, m.Name, m.Fqdn)
+		v.Optional("address of a member", IsAddress, m.Address, m.VpnAddress)
+		v.Each("further address of a member", IsAddress, m.FurtherAddresses...)
+	}
+	return v.err
 }

@@ -26,6 +26,7 @@ type Store interface {
 	Missing(*agentv1.Desired) [][]byte
 	Put(hash, body []byte) error
 	Commit(*agentv1.Desired) (*desired.State, error)
+	Update(*agentv1.Update) (*desired.State, error)
 }
 
 // Runner runs commands for operators.
@@ -39,7 +40,7 @@ type Config struct {
 	Store    Store
 	Outbox   *Outbox
 	Runner   Runner
-	// Desired is called with each new desired state once it is on disk. It must return soon.
+	// Desired is called with each new desired state once it is stored. It must return soon.
 	Desired func(*desired.State)
 	// Verify repeats all proofs and puts the results into the outbox.
 	Verify func(context.Context)

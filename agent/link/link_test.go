@@ -367,3 +367,28 @@ func TestClockPutRight(t *testing.T) {
 	start(t, h)
 	session(t, s)
 }
+
+func TestUpdateThatDoesNotFitAsksForTheWhole(t *testing.T) {
+	s := agenttest.New(t, nil)
+	r, _ := start(t, newMachine(t, s))
+	in := session(t, s)
+	update := func(u *agentv1.Update) {
+		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: u}})
+	}
+	d, components := agenttest.Desired(t, &agentv1.PoolComponent{})
+	for _, c := range components {
+		in.Give(t, component(c))
+	}
+	for range 2 {
+		give(t, in, d)
+		receive(t, r.states)
+		if update(&agentv1.Update{Wait: true}); !receive(t, r.states).Wait {
+			t.Error("an update was not applied")
+		}
+		update(&agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: 1}}})
+		update(&agentv1.Update{})
+		if want := in.Next(t).GetWant(); !want.GetWhole() || len(r.states) > 0 {
+			t.Fatalf("want %v, and %d states from updates without a base", want, len(r.states))
+		}
+	}
+}

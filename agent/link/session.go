@@ -33,7 +33,9 @@ type session struct {
 	// pending is the desired state whose components are being fetched. asked is true once damaged ones were requested again.
 	pending *agentv1.Desired
 	asked   bool
-	execs   execs
+	// inStep is set while the store has what the server's messages amount to, and wantsWhole from asking for that until it comes.
+	inStep, wantsWhole bool
+	execs              execs
 }
 
 // session opens a stream and holds it until it breaks. It reports whether the server welcomed the machine.
@@ -52,7 +54,7 @@ func (l *Link) session(ctx context.Context, client agentv1.AgentServiceClient) (
 	sent := time.Now()
 	hello := &agentv1.Hello{
 		AgentVersion: l.AgentVersion, BootId: l.BootID, Have: l.Store.Have(), Clock: timestamppb.New(sent), Program: l.Program,
-		TakesTurns: true, Level: version.Current.Level,
+		TakesTurns: true, TakesUpdates: true, Level: version.Current.Level,
 	}
 	// If Send fails, Recv returns the cause (grpc.ClientStream).
 	_ = stream.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: hello}})
@@ -165,6 +167,8 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	switch m := m.Kind.(type) {
 	case *agentv1.ServerMessage_Desired:
 		return s.desired(ctx, m.Desired)
+	case *agentv1.ServerMessage_Update:
+		return s.update(ctx, m.Update)
 	case *agentv1.ServerMessage_Component:
 		return s.component(ctx, m.Component)
 	case *agentv1.ServerMessage_Exec:
@@ -195,7 +199,7 @@ func (s *session) desired(ctx context.Context, d *agentv1.Desired) error {
 	if err := desired.Check(d); err != nil {
 		return err
 	}
-	s.pending, s.asked = d, false
+	s.pending, s.asked, s.inStep, s.wantsWhole = d, false, false, false
 	missing := s.Store.Missing(d)
 	if len(missing) == 0 {
 		return s.commit(ctx)
@@ -235,8 +239,26 @@ func (s *session) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.inStep = true
 	s.Desired(state)
 	return nil
+}
+
+// update applies a change of the desired state. If it cannot, it asks for the whole state, whose commit reports what is wrong.
+func (s *session) update(ctx context.Context, u *agentv1.Update) error {
+	if s.inStep {
+		state, err := s.Store.Update(u)
+		if err == nil {
+			s.Desired(state)
+			return nil
+		}
+		s.Logger.Warn("cannot update the desired state; asking for all of it", "error", err)
+	}
+	if s.wantsWhole {
+		return nil
+	}
+	s.pending, s.inStep, s.wantsWhole = nil, false, true
+	return s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Whole: true}}})
 }
 
 // verify repeats all proofs and replies once the results are acknowledged. Excess requests are dropped and time out on the server.

@@ -1,9 +1,5 @@
 package prove
 
-const (
-	MinSilence = minSilence
-	AllPeers   = allPeers
-	RingPeers  = ringPeers
-)
+const MinSilence = minSilence
 
 var ErrSilent, ErrNotNow = errSilent, errNotNow

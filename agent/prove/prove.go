@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/ntp"
 	ports "github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -26,9 +27,6 @@ const (
 	Timeout = 2 * time.Second
 	// ProbeTimeout bounds one connection.
 	ProbeTimeout = time.Second
-	// In a pool of up to allPeers machines, each probes all others. In a larger one, each probes ringPeers.
-	allPeers  = 20
-	ringPeers = 4
 	// maxText bounds each text of a proof, in bytes.
 	maxText = 512
 	// CanaryPort has a listener that no rule allows, to prove that the firewall blocks.
@@ -237,15 +235,7 @@ func bounded(s string) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// Sample returns the peers that this machine probes: all of a small pool, or else its successors in the ring of slots, which gives every
-// machine the same number of observers.
+// Sample returns the peers that this machine probes: see [roster.AppendPeers].
 func Sample(s *desired.State) []*agentv1.Member {
-	peers := s.Peers()
-	if len(peers) < allPeers {
-		return peers
-	}
-	own := s.Machine.GetIndex()
-	// The unsigned distance wraps around, which puts lower indexes last.
-	slices.SortFunc(peers, func(a, b *agentv1.Member) int { return cmp.Compare(a.Index-own, b.Index-own) })
-	return peers[:ringPeers]
+	return roster.AppendPeers(nil, s.Members[s.Machine.GetPool()], s.Machine.GetIndex(), s.Machine.GetMachineId())
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/e2e/support/provetest"
 	"github.com/provisionr/provisionr/internal/ntp"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -251,9 +252,9 @@ func TestSampleLooksAtEveryMachineEquallyOften(t *testing.T) {
 				seen[m.MachineId]++
 			}
 		}
-		want := min(size-1, prove.AllPeers-1)
-		if size > prove.AllPeers {
-			want = prove.RingPeers
+		want := min(size-1, roster.AllPeers-1)
+		if size > roster.AllPeers {
+			want = roster.RingPeers
 		}
 		for id, n := range seen {
 			if n != want {

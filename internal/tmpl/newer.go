@@ -1,6 +1,7 @@
 package tmpl
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"text/template/parse"
@@ -30,18 +31,24 @@ func ReadsZone(text string) bool {
 
 // hasWord reports whether any function or operand of a template matches.
 func hasWord(text string, matches func(word parse.Node) bool) (found bool) {
-	tree, defined := parse.New(name), map[string]*parse.Tree{}
-	tree.Mode = parse.SkipFuncCheck
-	if tooManyVariables(text) {
-		return false
-	}
-	if _, err := tree.Parse(text, "", "", defined); err != nil {
-		return false
-	}
-	for _, t := range defined {
+	trees, _ := parseAll(text)
+	for _, t := range trees {
 		walk(t.Root, func(c, _ *parse.CommandNode) { found = found || slices.ContainsFunc(c.Args, matches) })
 	}
 	return found
+}
+
+// parseAll returns a template and those that it defines, or false if it is invalid.
+func parseAll(text string) ([]*parse.Tree, bool) {
+	tree, defined := parse.New(name), map[string]*parse.Tree{}
+	tree.Mode = parse.SkipFuncCheck
+	if tooManyVariables(text) {
+		return nil, false
+	}
+	if _, err := tree.Parse(text, "", "", defined); err != nil {
+		return nil, false
+	}
+	return slices.Collect(maps.Values(defined)), true
 }
 
 // selects reports whether a word may select one of these fields of the machine. Only .Vars.NAME and .Params.NAME are known not to.

@@ -218,7 +218,7 @@ func TestSteerRollout(t *testing.T) {
 	waits := func(id string) bool {
 		compiled, err := new(desired.Compiler).Compile(c.store.Read(), id)
 		c.ok(err)
-		return compiled.Desired.GetWait()
+		return compiled.Desired().GetWait()
 	}
 	now := &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true}
 	answer("all machines of pool zk are applying generation 2 at once", true)(api.ResumeRollout(ctx, now))
@@ -393,7 +393,7 @@ func TestAtOnceGetsPastNoFreeze(t *testing.T) {
 	c.steered(&raftlogv1.SteerRollout{Paused: new("a freeze")})
 	compiled, err := new(desired.Compiler).Compile(c.store.Read(), machines[0])
 	c.ok(err)
-	if !compiled.Desired.GetWait() {
+	if !compiled.Desired().GetWait() {
 		t.Error("a machine that has yet to change needs no turn after a pause")
 	}
 }

@@ -17,18 +17,26 @@ type Changes struct {
 	Machines map[string]bool
 	// Shared is set if other machines may be affected too.
 	Shared bool
+	// Names is set if that is only because members have changed.
+	Names bool
 
-	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these pools and chunks.
-	all    bool
-	pools  map[string]bool
-	chunks map[chunkKey]bool
+	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these pools and slots.
+	all   bool
+	pools map[string]bool
+	slots map[slotKey]string
+}
+
+// slotKey is the place of the slot with a name.
+type slotKey struct {
+	pool  string
+	index uint32
 }
 
 // Changes compares two snapshots, at a cost that grows with what was written between them.
 func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 	d := comparison{
 		was: &view{s: before, newest: c.Newest}, is: &view{s: after, newest: c.Newest},
-		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, chunks: map[chunkKey]bool{}},
+		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, slots: map[slotKey]string{}},
 	}
 	writes, known := after.Diff(before.Mark())
 	d.all = !known
@@ -43,7 +51,8 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 	if tables&(state.TableZones|state.TableClaims) != 0 && !d.all {
 		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
 	}
-	d.Shared = d.all || len(d.pools) > 0 || len(d.chunks) > 0 || tables&state.TableSecrets != 0
+	others := d.all || len(d.pools) > 0 || tables&state.TableSecrets != 0
+	d.Shared, d.Names = others || len(d.slots) > 0, !others && len(d.slots) > 0
 	return d.Changes
 }
 
@@ -80,7 +89,7 @@ func (d *comparison) row(row any) {
 			d.machine(id)
 		}
 	case *provisionrv1.Slot:
-		d.chunks[chunkOf(row.GetPool(), row.GetIndex())] = true
+		d.slots[slotKey{row.GetPool(), row.GetIndex()}] = row.GetMetadata().GetName()
 	case *provisionrv1.Pool, *provisionrv1.Revision:
 		d.pool(state.PoolOf(row))
 	case *provisionrv1.WorkflowRun:
@@ -123,7 +132,7 @@ func (d *comparison) machine(id string) {
 	}
 	for _, m := range []*provisionrv1.Machine{was, is} {
 		if m != nil {
-			d.chunks[chunkOf(m.GetSpec().GetPool(), m.GetSpec().GetIndex())] = true
+			d.slots[slotKey{m.GetSpec().GetPool(), m.GetSpec().GetIndex()}] = m.GetSpec().GetSlot()
 		}
 	}
 }

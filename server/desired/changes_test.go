@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/roster"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -21,7 +22,7 @@ type writer struct {
 
 var (
 	somePools   = []string{"a", "b", "c"}
-	someIndexes = []uint32{1, 2, chunkSize + 1}
+	someIndexes = []uint32{1, 2, roster.ChunkSize + 1}
 )
 
 func oneOf[T any](w writer, values ...T) T { return values[w.IntN(len(values))] }
@@ -141,7 +142,7 @@ func everything(c *Compiler, s *state.Snapshot, id string) string {
 	if err != nil {
 		return ""
 	}
-	wire, _ := proto.Marshal(compiled.Desired)
+	wire, _ := proto.Marshal(compiled.Desired())
 	return string(append(wire, byte(compiled.Level)))
 }
 
@@ -205,11 +206,11 @@ func TestNewMemberRebuildsOneChunk(t *testing.T) {
 	var c Compiler
 	before, _ := c.Compile(l.store.Read(), id)
 	unrelatedBefore, _ := c.Compile(l.store.Read(), unrelated)
-	l.launch(t, "big", chunkSize+1)
+	l.launch(t, "big", roster.ChunkSize+1)
 	after, _ := c.Compile(l.store.Read(), id)
 	var rebuilt []string
-	for _, ref := range after.Desired.Components {
-		if !slices.Contains(before.Desired.Components, ref) {
+	for _, ref := range after.Desired().Components {
+		if !slices.Contains(before.Desired().Components, ref) {
 			rebuilt = append(rebuilt, ref.Name)
 		}
 	}
@@ -234,7 +235,7 @@ func TestPausingTheClusterMakesMachinesWait(t *testing.T) {
 			t.Fatal(err)
 		}
 		store.Publish()
-		if got, err := c.Compile(store.Read(), "m"); err != nil || got.Desired.GetWait() != (paused != "") {
+		if got, err := c.Compile(store.Read(), "m"); err != nil || got.Desired().GetWait() != (paused != "") {
 			t.Errorf("paused %q: got %v, %v", paused, got, err)
 		}
 	}

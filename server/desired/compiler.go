@@ -45,9 +45,5 @@ func (c *Compiler) Preview(s *state.Snapshot, machineID string) (*agentv1.Previe
 	if err != nil {
 		return nil, err
 	}
-	preview := &agentv1.Preview{Desired: compiled.Desired}
-	for _, p := range compiled.parts() {
-		preview.Components = append(preview.Components, &agentv1.Component{Hash: p.ref.Hash, Body: p.body})
-	}
-	return preview, nil
+	return &agentv1.Preview{Desired: compiled.Desired(), Components: compiled.Components(nil)}, nil
 }

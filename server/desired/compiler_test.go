@@ -22,7 +22,7 @@ import (
 
 func decode[M proto.Message](t testing.TB, c *State, name string, into M) M {
 	t.Helper()
-	for _, ref := range c.Desired.GetComponents() {
+	for _, ref := range c.Desired().GetComponents() {
 		if ref.GetName() != name {
 			continue
 		}
@@ -35,7 +35,7 @@ func decode[M proto.Message](t testing.TB, c *State, name string, into M) M {
 		}
 		return into
 	}
-	t.Fatalf("no component %s in %v", name, c.Desired)
+	t.Fatalf("no component %s in %v", name, c.Desired())
 	return into
 }
 
@@ -76,7 +76,7 @@ func TestCompile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var names []string
-	for _, ref := range c.Desired.GetComponents() {
+	for _, ref := range c.Desired().GetComponents() {
 		names = append(names, ref.GetName())
 	}
 	if diff := cmp.Diff([]string{"machine", "members/client/0", "members/web/0", "pool"}, names); diff != "" {
@@ -162,13 +162,13 @@ func TestChunks(t *testing.T) {
 	l := newLog(t)
 	l.apply(t, poolObject("big", &provisionrv1.PoolSpec{Size: 600, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	parts := func(s *state.Snapshot) map[string]string {
-		chunks, err := newView(s, nil).chunks("big")
+		r, err := newView(s, nil).roster("big")
 		if err != nil {
 			t.Fatal(err)
 		}
 		out := map[string]string{}
-		for _, p := range chunks {
-			out[p.ref.GetName()] = string(p.ref.GetHash())
+		for _, p := range r.Parts {
+			out[p.Ref.GetName()] = string(p.Ref.GetHash())
 		}
 		return out
 	}

@@ -23,9 +23,9 @@ func TestLimits(t *testing.T) {
 }
 
 func TestReferredPoolsAreSent(t *testing.T) {
-	got := membersOf(&agentv1.PoolComponent{
+	got := readsOf(&agentv1.PoolComponent{
 		Name: "web", Services: []*agentv1.Service{{WaitFor: []*agentv1.Dependency{{Pool: "db"}}}},
-	}, &provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Template: new(`{{ (index (members "cache") 0).FQDN }}`)}}})
+	}, &provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Template: new(`{{ (index (members "cache") 0).FQDN }}`)}}}).pools
 	if !slices.Equal(got, []string{"cache", "db", "web"}) {
 		t.Error(got)
 	}

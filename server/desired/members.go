@@ -1,10 +1,12 @@
 package desired
 
 import (
+	"maps"
 	"net"
 	"net/netip"
-	"strconv"
+	"slices"
 
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -12,107 +14,58 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// chunkSize is the number of slots in one membership chunk. When a machine changes, its peers fetch only that chunk.
-const chunkSize = 256
-
-// readyPrefix begins the names of components that say which members are ready. They are sent to agents, but left out of Desired.hash:
-// readiness requires no change on a machine, and with it in the hash each machine that becomes ready would make all its peers converge,
-// report and be evaluated again.
-const readyPrefix = "ready/"
-
-// chunkKey identifies a chunk.
-type chunkKey struct {
-	pool   string
-	number uint32
-}
-
-func chunkOf(pool string, index uint32) chunkKey { return chunkKey{pool, (index - 1) / chunkSize} }
-
-// membership holds the encoded chunks of a pool that are valid. all joins them, and is nil while one is missing.
+// membership is a pool's roster, and what may have changed since: all of it, or the slots with these names, by index.
 type membership struct {
-	chunks map[chunkKey][]part
-	all    []part
+	*roster.Roster
+	all   bool
+	slots map[uint32]string
 }
 
-// chunks returns a pool's encoded membership and readiness. Empty slots are included, because templates depend only on the names.
-func (v *view) chunks(pool string) ([]part, error) {
+// roster returns a pool's membership and readiness. Empty slots are included, because templates depend only on the names.
+func (v *view) roster(pool string) (*roster.Roster, error) {
 	known := v.members[pool]
 	if known == nil {
-		known = &membership{chunks: map[chunkKey][]part{}}
+		known = &membership{Roster: &roster.Roster{Pool: pool}, all: true}
 	}
-	if known.all != nil {
-		return known.all, nil
+	if !known.all && len(known.slots) == 0 {
+		return known.Roster, nil
 	}
-	missing := map[chunkKey][]*provisionrv1.Slot{}
-	for slot := range v.s.SlotsOf(pool) {
-		if key := chunkOf(pool, slot.GetIndex()); known.chunks[key] == nil {
-			missing[key] = append(missing[key], slot)
+	var before, after []*agentv1.Member
+	if known.all {
+		before = known.Members
+		for slot := range v.s.SlotsOf(pool) {
+			after = append(after, v.member(slot))
+		}
+	} else {
+		for _, index := range slices.Sorted(maps.Keys(known.slots)) {
+			if at, ok := roster.Find(known.Members, index); ok {
+				before = append(before, known.Members[at])
+			}
+			if slot := v.s.Slot(known.slots[index]); slot != nil {
+				after = append(after, v.member(slot))
+			}
 		}
 	}
-	for key, slots := range missing {
-		parts, err := v.chunk(key, slots)
-		if err != nil {
-			return nil, err
-		}
-		known.chunks[key], v.members[pool] = parts, known
-	}
-	for _, parts := range known.chunks {
-		known.all = append(known.all, parts...)
-	}
-	return known.all, nil
-}
-
-// chunk encodes the membership of a chunk's slots, and their readiness if any is ready.
-func (v *view) chunk(key chunkKey, slots []*provisionrv1.Slot) ([]part, error) {
-	members, ready := &agentv1.MemberChunk{Pool: key.pool}, &agentv1.MemberChunk{Pool: key.pool}
-	pool, tellsLeaving := v.s.Pool(key.pool), v.s.FeatureLevel() >= state.LevelProven
-	for _, slot := range slots {
-		m := v.s.Machine(slot.GetHolder())
-		member := memberOf(v.s, m)
-		member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
-		member.Index, member.MachineId = slot.GetIndex(), slot.GetHolder()
-		member.Leaving = tellsLeaving && !state.IsMember(pool, slot.GetIndex())
-		// In a mesh, the vpn component carries the address.
-		if member.VpnAddress != "" && v.vpnNodes(m.GetStatus().GetVpn()).mesh {
-			member.VpnAddress = ""
-		}
-		members.Members = append(members.Members, member)
-		if poolview.Serves(m) {
-			ready.Members = append(ready.Members, &agentv1.Member{Index: slot.GetIndex()})
-		}
-	}
-	var parts []part
-	for prefix, c := range map[string]*agentv1.MemberChunk{"members/": members, readyPrefix: ready} {
-		if len(c.Members) == 0 {
-			continue
-		}
-		p, err := encodeChunk(prefix+key.pool+"/"+strconv.FormatUint(uint64(key.number), 10), c)
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, p)
-	}
-	return parts, nil
-}
-
-// encodeChunk encodes a chunk, and then clears its secondary addresses to compute the hash that counts for convergence. They only affect
-// DNS answers, and builds without them must arrive at the same hash.
-func encodeChunk(name string, c *agentv1.MemberChunk) (part, error) {
-	whole, err := encode(name, c)
+	changes, _ := roster.Diff(before, after)
+	r, err := known.With(changes)
 	if err != nil {
-		return part{}, err
+		return nil, err
 	}
-	further := false
-	for _, m := range c.GetMembers() {
-		further = further || len(m.GetFurtherAddresses()) > 0
-		m.FurtherAddresses = nil
+	v.members[pool] = &membership{Roster: r, slots: map[uint32]string{}}
+	return r, nil
+}
+
+func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
+	m := v.s.Machine(slot.GetHolder())
+	member := memberOf(v.s, m)
+	member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
+	member.Index, member.MachineId, member.Ready = slot.GetIndex(), slot.GetHolder(), poolview.Serves(m)
+	member.Leaving = v.s.FeatureLevel() >= state.LevelProven && !state.IsMember(v.s.Pool(slot.GetPool()), slot.GetIndex())
+	// In a mesh, the vpn component carries the address.
+	if member.VpnAddress != "" && v.vpnNodes(m.GetStatus().GetVpn()).mesh {
+		member.VpnAddress = ""
 	}
-	if !further {
-		return whole, nil
-	}
-	bare, err := encode(name, c)
-	whole.convergeHash = bare.ref.GetHash()
-	return whole, err
+	return member
 }
 
 // memberOf returns the fields of a member that come from the slot's holder, which may be nil.

@@ -32,7 +32,7 @@ func TestFurtherAddresses(t *testing.T) {
 	if diff := cmp.Diff(want, decode(t, after, "members/zk/0", &agentv1.MemberChunk{}), protocmp.Transform()); diff != "" {
 		t.Errorf("members (-want +got):\n%s", diff)
 	}
-	if after.Hash() != before.Hash() || after.revision == before.revision {
+	if after.Hash() != before.Hash() || !after.Outdates(before) {
 		t.Error("the hash of the desired state changes, or nothing is sent")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/roster"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	"github.com/provisionr/provisionr/internal/tmpl/sites"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -24,10 +25,10 @@ type poolKey struct {
 	cidr string
 }
 
-// cachedPool is an encoded pool component, with the pools whose membership it needs.
+// cachedPool is an encoded pool component, with what it reads of the membership.
 type cachedPool struct {
-	part    part
-	members []string
+	part  roster.Part
+	reads reads
 	// zoned is set if a template reads the machine's availability zone.
 	zoned  bool
 	refers references
@@ -35,18 +36,18 @@ type cachedPool struct {
 	context string
 	// level is [State.Level].
 	level uint32
-	// common is valid for one epoch of a view.
+	// common is checked in each epoch of a view.
 	common *common
 }
 
 // references are a pool component's dependencies other than its pool and network.
 type references struct{ secrets, roles []string }
 
-func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error) {
-	key := poolKey{
-		name: p.GetMetadata().GetName(), generation: p.GetMetadata().GetGeneration(), spec: p.GetSpec(),
-		cidr: v.s.Network(networkName).GetSpec().GetCidr(),
-	}
+func (v *view) keyOf(p *provisionrv1.Pool, network string) poolKey {
+	return poolKey{p.GetMetadata().GetName(), p.GetMetadata().GetGeneration(), p.GetSpec(), v.s.Network(network).GetSpec().GetCidr()}
+}
+
+func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
 	if known, ok := v.pools[key]; ok {
 		return known, nil
 	}
@@ -63,14 +64,14 @@ func (v *view) pool(p *provisionrv1.Pool, networkName string) (cachedPool, error
 			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
-		known = cachedPool{members: membersOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
+		known = cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
 		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
-		if known.part, err = encode("pool", component); err != nil {
+		if known.part, err = roster.Encode("pool", component); err != nil {
 			return cachedPool{}, err
 		}
 	}
 	var err error
-	if known.common, err = v.common(p, known); err != nil {
+	if known.common, err = v.common(p, key.cidr, known); err != nil {
 		return cachedPool{}, err
 	}
 	v.pools[key] = known
@@ -132,27 +133,4 @@ func (v *view) poolsOf(role string) []string {
 		}
 	}
 	return v.roles[role]
-}
-
-// membersOf returns the pools whose members a component's firewall, services and templates refer to, its own among them.
-func membersOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) []string {
-	members := []string{c.GetName()}
-	for _, rule := range slices.Concat(c.GetFirewall().GetRules(), c.GetFirewall().GetEgress()) {
-		members = append(members, rule.GetPools()...)
-		for _, slot := range rule.GetMachines() {
-			if i := strings.LastIndexByte(slot, '-'); i > 0 {
-				members = append(members, slot[:i])
-			}
-		}
-	}
-	for _, s := range c.GetServices() {
-		for _, w := range s.GetWaitFor() {
-			members = append(members, w.GetPool())
-		}
-	}
-	for _, site := range sites.Templates(spec) {
-		members = append(members, tmpl.Pools(site.Text)...)
-	}
-	slices.Sort(members)
-	return slices.Compact(members)
 }

@@ -2,9 +2,11 @@ package desired
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -22,9 +24,9 @@ type view struct {
 	epoch  uint64
 	// pools caches what the machines of a pool share. before is the previous epoch's cache, whose unchanged components are reused.
 	pools, before map[poolKey]cachedPool
-	// members are the encoded chunks of each pool, vpns the encoded nodes that each generation of a pool sees.
+	// members are the rosters of the pools, vpns the encoded nodes that each generation of a pool sees.
 	members map[string]*membership
-	vpns    map[string]part
+	vpns    map[string]roster.Part
 	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.
 	nodes map[string]*vpnNodes
 	roles map[string][]string
@@ -41,17 +43,26 @@ type view struct {
 type checkedState struct {
 	*State
 	epoch uint64
+	// pool and key are of the generation that it was compiled from.
+	pool *provisionrv1.Pool
+	key  poolKey
 }
 
 // newView returns a view that reuses the cache of the previous one, which may be nil.
 func newView(s *state.Snapshot, before *view) *view {
 	v := &view{
 		s: s, states: map[string]checkedState{}, pools: map[poolKey]cachedPool{},
-		members: map[string]*membership{}, vpns: map[string]part{}, nodes: map[string]*vpnNodes{},
+		members: map[string]*membership{}, vpns: map[string]roster.Part{}, nodes: map[string]*vpnNodes{},
 		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
 	}
 	if before != nil {
 		v.before = before.pools
+		// Rosters are kept, because a difference between two of them is found by the members that they share.
+		for pool, m := range before.members {
+			if s.Pool(pool) != nil {
+				v.members[pool] = &membership{Roster: m.Roster, all: true}
+			}
+		}
 	}
 	return v
 }
@@ -66,17 +77,20 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 		delete(v.states, id)
 	}
 	for pool := range c.pools {
-		delete(v.members, pool)
+		if m := v.members[pool]; s.Pool(pool) == nil {
+			delete(v.members, pool)
+		} else if m != nil {
+			m.all = true
+		}
 	}
-	for key := range c.chunks {
-		if m := v.members[key.pool]; m != nil {
-			m.all = nil
-			delete(m.chunks, key)
+	for key, name := range c.slots {
+		if m := v.members[key.pool]; m != nil && !m.all {
+			m.slots[key.index] = name
 		}
 	}
 	if c.Shared {
 		v.epoch++
-		v.before, v.pools, v.vpns, v.roles = v.pools, map[poolKey]cachedPool{}, map[string]part{}, nil
+		v.before, v.pools, v.vpns, v.roles = v.pools, map[poolKey]cachedPool{}, map[string]roster.Part{}, nil
 	}
 	return true
 }
@@ -94,51 +108,73 @@ func (v *view) compile(machineID string) (*State, error) {
 	if ok && known.epoch == v.epoch {
 		return known.State, nil
 	}
-	m := v.s.Machine(machineID)
-	if m == nil {
-		return nil, errs.New(errs.NotFound, "cannot compile the desired state of machine %q: it does not exist", machineID)
+	var m *provisionrv1.Machine
+	if !ok {
+		if m = v.s.Machine(machineID); m == nil {
+			return nil, errs.New(errs.NotFound, "cannot compile the desired state of machine %q: it does not exist", machineID)
+		}
+		if known.pool = v.poolOf(m); known.pool == nil {
+			return nil, errs.New(errs.NotFound, "cannot compile the desired state of %s: its pool %s does not exist",
+				m.GetSpec().GetSlot(), m.GetSpec().GetPool())
+		}
+		known.key = v.keyOf(known.pool, m.GetSpec().GetNetwork())
 	}
-	pool := v.poolOf(m)
-	if pool == nil {
-		return nil, errs.New(errs.NotFound, "cannot compile the desired state of %s: its pool %s does not exist", m.GetSpec().GetSlot(), m.GetSpec().GetPool())
-	}
-	shared, err := v.pool(pool, m.GetSpec().GetNetwork())
+	shared, err := v.pool(known.pool, known.key)
 	if err != nil {
 		return nil, err
 	}
-	c := known.State
-	if !ok || c.common.revision != shared.common.revision {
-		var own part
-		if ok {
-			own = c.own
-		} else if own, err = v.own(m, pool, shared.zoned); err != nil {
+	if !ok {
+		known.State = &State{
+			Level: shared.level, machine: machineID, index: m.GetSpec().GetIndex(), generation: known.key.generation,
+			wait: v.waits(m), hold: v.hold(m),
+		}
+		if known.own, err = v.own(m, known.pool, shared.zoned); err != nil {
 			return nil, err
 		}
-		c = assemble(own, shared.common, pool.GetMetadata().GetGeneration())
-		c.Desired.Wait, c.Desired.Hold, c.Level = v.waits(m), v.hold(m), shared.level
 	}
-	v.states[machineID] = checkedState{c, v.epoch}
-	return c, nil
+	known.State, known.epoch = known.with(shared.common), v.epoch
+	v.states[machineID] = known
+	return known.State, nil
 }
 
 // common joins a pool's component with the membership and the VPN nodes that its machines need.
-func (v *view) common(pool *provisionrv1.Pool, c cachedPool) (*common, error) {
-	parts := []part{c.part}
-	for _, name := range c.members {
-		chunks, err := v.chunks(name)
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, chunks...)
-	}
+func (v *view) common(pool *provisionrv1.Pool, cidr string, cached cachedPool) (*common, error) {
+	c, name := &common{settings: []roster.Part{cached.part}}, pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
 		nodes, err := v.vpn(pool)
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, nodes)
+		c.settings = append(c.settings, nodes)
 	}
-	return newCommon(parts), nil
+	for _, other := range cached.reads.pools {
+		r, err := v.roster(other)
+		if err != nil {
+			return nil, err
+		}
+		c.rosters = append(c.rosters, r)
+	}
+	if old := cached.common; old != nil && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) &&
+		old.narrow == (v.s.FeatureLevel() >= state.LevelMembers) {
+		return old, nil
+	}
+	c.narrow = v.s.FeatureLevel() >= state.LevelMembers
+	wanted := slices.Clone(c.settings)
+	var selected []*agentv1.Member
+	for _, r := range c.rosters {
+		some, all := cached.reads.of(r, name, cidr)
+		if all || !c.narrow {
+			wanted = append(wanted, r.Parts...)
+		} else if selected = append(selected, some...); r.Pool == name {
+			c.ring = r
+		}
+	}
+	roster.Sort(wanted)
+	for _, p := range wanted {
+		c.wanted = appendWanted(c.wanted, p)
+	}
+	c.wanted = appendMembers(c.wanted, selected)
+	return c, nil
 }
 
 // waits reports whether a machine must wait for a turn before it interrupts a service.
@@ -163,17 +199,17 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 }
 
 // own encodes the machine's own component. It has the availability zone only if zoned is set, so that other pools keep their hashes.
-func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool, zoned bool) (part, error) {
+func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool, zoned bool) (roster.Part, error) {
 	component := v.machine(m, pool)
 	if zoned {
 		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
 	}
-	own, err := encode("machine", component)
+	own, err := roster.Encode("machine", component)
 	if err != nil || len(v.programs) == 0 {
 		return own, err
 	}
 	component.Programs = v.programs
-	whole, err := encode("machine", component)
-	whole.convergeHash = own.ref.GetHash()
+	whole, err := roster.Encode("machine", component)
+	whole.Wanted = own.Wanted
 	return whole, err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
@@ -71,14 +72,14 @@ func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agen
 }
 
 // vpn returns the encoded vpn component of a pool.
-func (v *view) vpn(pool *provisionrv1.Pool) (part, error) {
+func (v *view) vpn(pool *provisionrv1.Pool) (roster.Part, error) {
 	name, spec := pool.GetMetadata().GetName(), pool.GetSpec().GetVpn()
 	key := name + "/" + strconv.FormatUint(pool.GetMetadata().GetGeneration(), 10)
 	if known, ok := v.vpns[key]; ok {
 		return known, nil
 	}
 	nodes := v.vpnNodes(spec.GetName()).seenBy(viewer{pool: name, relay: spec.GetRelay(), gateway: spec.GetGateway(), behindNAT: spec.GetBehindNat()})
-	encoded, err := encode("vpn", &agentv1.VpnComponent{Nodes: nodes})
+	encoded, err := roster.Encode("vpn", &agentv1.VpnComponent{Nodes: nodes})
 	if err == nil {
 		v.vpns[key] = encoded
 	}

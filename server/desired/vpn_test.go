@@ -337,8 +337,8 @@ func TestProgramsAreNotAsked(t *testing.T) {
 	if errA != nil || errB != nil {
 		t.Fatal(errA, errB)
 	}
-	if a.Hash() != b.Hash() || a.revision == b.revision {
-		t.Error("programs must change the revision and nothing else")
+	if a.Hash() != b.Hash() || !a.Outdates(b) {
+		t.Error("programs must be sent and leave the hash")
 	}
 	m := decode(t, a, "machine", &agentv1.MachineComponent{})
 	if len(m.GetPrograms()) != 2 || !slices.Equal(m.GetSshAuthorities(), []string{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5Li4uLi4="}) {

@@ -342,7 +342,7 @@ func TestFetch(t *testing.T) {
 		t.Fatal(err)
 	}
 	own := &agentv1.MachineComponent{}
-	body, _ := c.Body(c.Desired.GetComponents()[0].GetHash())
+	body, _ := c.Body(c.Desired().GetComponents()[0].GetHash())
 	if err := proto.Unmarshal(body, own); err != nil || !bytes.Equal(own.GetPrograms()["wireguard/amd64"], hash[:]) {
 		t.Errorf("programs %v", own.GetPrograms())
 	}

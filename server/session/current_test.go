@@ -50,7 +50,7 @@ func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
 	}
 	f.hub = h
 	ctx, end := context.WithCancelCause(t.Context())
-	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(), end: end}
+	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(nil), end: end}
 	h.enter(s, time.Now())
 	go h.Run(t.Context())
 	synctest.Wait()

@@ -23,18 +23,24 @@ const (
 type outbox struct {
 	mu sync.Mutex
 	// wake needs only one slot, because the sender drains all queues when it wakes.
-	wake    chan struct{}
-	queue   []*agentv1.ServerMessage
-	desired *agentv1.Desired
-	trust   *agentv1.Trust
-	wanted  [][]byte
-	// offered is the newest desired state, which components are taken from; sentTrust is the trust last sent to the agent.
-	offered   *desired.State
+	wake   chan struct{}
+	queue  []*agentv1.ServerMessage
+	trust  *agentv1.Trust
+	wanted [][]byte
+	// offered is the newest desired state. The agent has sent once it has got the messages in sending; before that, it has the
+	// components in cached.
+	offered, sent *desired.State
+	sending       []*agentv1.ServerMessage
+	cached        [][]byte
+	takesUpdates  bool
+	// sentTrust is the trust last sent to the agent.
 	sentTrust *agentv1.Trust
 	err       error
 }
 
-func newOutbox() outbox { return outbox{wake: make(chan struct{}, 1)} }
+func newOutbox(hello *agentv1.Hello) outbox {
+	return outbox{wake: make(chan struct{}, 1), cached: hello.GetHave(), takesUpdates: hello.GetTakesUpdates()}
+}
 
 // fail ends the sender with the first error that it is called with.
 func (o *outbox) fail(err error) {
@@ -65,15 +71,40 @@ func slow() error {
 	return errs.New(errs.Exhausted, "the agent does not read what it is sent").WithHint("it may reconnect")
 }
 
-// offer queues a desired state if its components or its Wait flag have changed.
-func (o *outbox) offer(c *desired.State) {
+// offer queues a desired state, and reports whether the agent needs it.
+func (o *outbox) offer(c *desired.State) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.offered != nil && o.offered.Equal(c) {
-		return
+	if !c.Outdates(o.sent) {
+		o.offered = o.sent
+		return false
 	}
-	o.offered, o.desired = c, c.Desired
+	o.offered = c
 	wake(o.wake)
+	return true
+}
+
+// transition returns the messages that take the agent from the state that it was sent to the newest.
+func (o *outbox) transition() (messages []*agentv1.ServerMessage) {
+	var components []*agentv1.Component
+	var update *agentv1.Update
+	if o.sent != nil && o.takesUpdates {
+		components, update = o.offered.Update(o.sent)
+	}
+	last := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: update}}
+	if update == nil {
+		if o.sent != nil {
+			for _, ref := range o.sent.Desired().GetComponents() {
+				o.cached = append(o.cached, ref.GetHash())
+			}
+		}
+		components, last.Kind = o.offered.Components(o.cached), &agentv1.ServerMessage_Desired{Desired: o.offered.Desired()}
+	}
+	for _, c := range components {
+		messages = append(messages, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: c}})
+	}
+	o.sent, o.cached = o.offered, nil
+	return append(messages, last)
 }
 
 // offerTrust queues the trust if its roots or endpoints have changed.
@@ -91,10 +122,14 @@ func sameTrust(a, b *agentv1.Trust) bool {
 	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
 }
 
-// want queues components, by hash.
-func (o *outbox) want(hashes [][]byte) {
+// want queues components by hash, or the whole state.
+func (o *outbox) want(w *agentv1.Want) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if w.GetWhole() {
+		o.sent, o.cached = nil, nil
+	}
+	hashes := w.GetHashes()
 	if len(o.wanted)+len(hashes) > maxWanted {
 		o.err = slow()
 	} else {
@@ -103,7 +138,7 @@ func (o *outbox) want(hashes [][]byte) {
 	wake(o.wake)
 }
 
-// next returns the next message, or nil. It skips components of superseded states, since the agent is about to receive the newest one.
+// next returns the next message, or nil. It skips components of superseded states, since the agent has been sent a newer one.
 func (o *outbox) next() (*agentv1.ServerMessage, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -118,18 +153,21 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Trust{Trust: o.trust}}
 		o.trust = nil
 		return m, nil
-	case o.desired != nil:
-		m := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: o.desired}}
-		o.desired = nil
+	case len(o.sending) == 0 && o.offered != o.sent:
+		o.sending = o.transition()
+	}
+	if len(o.sending) > 0 {
+		m := o.sending[0]
+		o.sending[0], o.sending = nil, o.sending[1:]
 		return m, nil
 	}
 	for len(o.wanted) > 0 {
 		hash := o.wanted[0]
 		o.wanted = o.wanted[1:]
-		if o.offered == nil {
+		if o.sent == nil {
 			continue
 		}
-		if body, ok := o.offered.Body(hash); ok {
+		if body, ok := o.sent.Body(hash); ok {
 			return &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: hash, Body: body}}}, nil
 		}
 	}

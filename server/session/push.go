@@ -11,8 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// restFactor is the minimum ratio of rest to work. It limits a flood of changes to a sixth of a processor.
-const restFactor = 5
+const (
+	// restFactor is the minimum ratio of rest to work. It limits a flood of changes to a sixth of a processor.
+	restFactor = 5
+	// A change of members goes to every machine that knows the pool. After a burst, such messages leave at one per namesEvery, and
+	// carry all that has changed meanwhile: with 10,000 agents, three rounds are sent at once, and then one in 5 s.
+	namesEvery = 500 * time.Microsecond
+	namesBurst = 30000
+)
 
 // push sends each session its newest desired state until ctx ends. Changes are batched, but new sessions are served immediately.
 func (h *Hub) push(ctx context.Context) {
@@ -32,8 +38,11 @@ func (h *Hub) push(ctx context.Context) {
 		case <-due:
 			changed, due = h.watch(), nil
 			start := time.Now()
-			p.serveChanged()
+			p.serveChanged(start)
 			rest.Reset(max(h.cfg.PushInterval, restFactor*time.Since(start)))
+			if p.owed {
+				changed, due = nil, rest.C
+			}
 		}
 	}
 }
@@ -50,6 +59,9 @@ type pusher struct {
 	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
 	last   *state.Snapshot
 	recent map[string]bool
+	// owed is set if sessions lack a change of members, which waits until paid has passed.
+	owed bool
+	paid time.Time
 }
 
 // serveNew offers their first desired state to the sessions that this server has caught up with.
@@ -63,11 +75,14 @@ func (p *pusher) serveNew() {
 }
 
 // serveChanged offers the newest desired state to the sessions for which it may have changed, and returns their number.
-func (p *pusher) serveChanged() int {
+func (p *pusher) serveChanged(now time.Time) int {
 	snapshot := p.cfg.State.Read()
+	changes := p.compiler.Changes(p.last, snapshot)
+	p.owed = p.owed || changes.Shared
+	everyone := changes.Shared && !changes.Names || p.owed && !now.Before(p.paid)
 	var sessions []*session
-	if changes := p.compiler.Changes(p.last, snapshot); changes.Shared {
-		sessions = p.all()
+	if everyone {
+		sessions, p.owed = p.all(), false
 	} else {
 		// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
 		maps.Copy(changes.Machines, p.recent)
@@ -77,12 +92,18 @@ func (p *pusher) serveChanged() int {
 	}
 	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
 	p.last, p.recent = snapshot, map[string]bool{}
-	p.offer(snapshot, sessions)
+	if sent := p.offer(snapshot, sessions); everyone {
+		if full := now.Add(-namesBurst * namesEvery); p.paid.Before(full) {
+			p.paid = full
+		}
+		p.paid = p.paid.Add(time.Duration(sent) * namesEvery)
+	}
 	return len(sessions)
 }
 
-// offer offers sessions their desired state and trust, and ends those whose machines have lost their standing.
-func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) {
+// offer offers sessions their desired state and trust, and ends those whose machines have lost their standing. It returns
+// how many need a new state.
+func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
 		m := snapshot.Machine(s.machine)
@@ -104,8 +125,9 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) {
 		}
 		s.out.offerTrust(trusts[s.network])
 		// An agent would apply the part that it understands and ignore the rest. It keeps its last state until the leader has upgraded it.
-		if compiled.Level <= s.level {
-			s.out.offer(compiled)
+		if compiled.Level <= s.level && s.out.offer(compiled) {
+			sent++
 		}
 	}
+	return sent
 }

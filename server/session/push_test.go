@@ -55,13 +55,13 @@ func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 	}
 	var sessions []*session
 	for i := range uint32(3) {
-		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox()})
+		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
 		h.enter(sessions[i], time.Now())
 	}
 	p := &pusher{Hub: h, last: l.store.Read(), recent: map[string]bool{}}
 	h.release(sessions[:2])
 	p.serveNew()
-	p.serveChanged()
+	p.serveChanged(time.Now())
 	return l, p, sessions
 }
 
@@ -69,11 +69,11 @@ func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
 	l, p, sessions := pusherOf(t)
 	report := &raftlogv1.ReportMachine{Id: sessions[0].machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
 	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
-	if got := p.serveChanged(); got != 1 {
+	if got := p.serveChanged(time.Now()); got != 1 {
 		t.Errorf("a report: %d sessions were visited, want 1", got)
 	}
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	if got := p.serveChanged(); got != 2 {
+	if got := p.serveChanged(time.Now()); got != 2 {
 		t.Errorf("a ready member: %d sessions were visited, want the 2 that are current", got)
 	}
 }
@@ -81,13 +81,53 @@ func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
 func TestNewSessionLearnsThatAChangeWasUndone(t *testing.T) {
 	l, p, sessions := pusherOf(t)
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	p.serveChanged()
+	p.serveChanged(time.Now())
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_UNREACHABLE)
 	p.release(sessions[2:])
 	p.serveNew()
 	seen := sessions[2].out.offered
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	if p.serveChanged(); sessions[2].out.offered.Equal(seen) {
+	if p.serveChanged(time.Now()); !sessions[2].out.offered.Outdates(seen) {
 		t.Error("the session still has the state in which its peer was unreachable")
 	}
+}
+
+func TestChangesOfMembersArePaced(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	now := time.Now()
+	p.paid = now.Add(time.Second)
+	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	if got := p.serveChanged(now); got != 1 || !p.owed {
+		t.Errorf("%d sessions were visited, want only the machine's own", got)
+	}
+	if got := p.serveChanged(p.paid); got != 2 || p.owed {
+		t.Errorf("later, %d sessions were visited, want both", got)
+	}
+}
+
+func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	o := &sessions[0].out
+	o.takesUpdates, o.cached = true, [][]byte{o.offered.Desired().GetComponents()[0].GetHash()}
+	expect := func(when, want string) {
+		t.Helper()
+		p.serveChanged(time.Now())
+		got := ""
+		for m, _ := o.next(); m != nil; m, _ = o.next() {
+			if kind := m.ProtoReflect(); m.GetTrust() == nil {
+				got += string(kind.WhichOneof(kind.Descriptor().Oneofs().Get(0)).Name()) + " "
+			}
+		}
+		if got != want {
+			t.Errorf("%s: sent %q, want %q", when, got, want)
+		}
+	}
+	expect("at first", "component component desired ")
+	l.phase(t, sessions[1].machine, provisionrv1.Phase_PHASE_READY)
+	expect("a ready peer", "update ")
+	o.want(&agentv1.Want{Whole: true})
+	expect("on request", "component component component component desired ")
+	o.takesUpdates = false
+	l.phase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
+	expect("to an older agent", "component desired ")
 }

@@ -30,7 +30,7 @@ func TestReadinessIsNotConvergedTo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(c.Desired, second, protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(c.Desired(), second, protocmp.Transform()); diff != "" {
 		t.Errorf("desired state sent (-compiled +sent):\n%s", diff)
 	}
 }

@@ -104,7 +104,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		boot: hello.GetBootId()[:min(len(hello.GetBootId()), maxBoot)], version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
 		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(),
-		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(),
+		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello),
 	}
 	if host, _, err := net.SplitHostPort(s.address); err == nil {
 		s.address = host
@@ -193,7 +193,7 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		s.last.Store(time.Now().UnixNano())
 		switch kind := m.GetKind().(type) {
 		case *agentv1.AgentMessage_Want:
-			s.out.want(kind.Want.GetHashes())
+			s.out.want(kind.Want)
 		case *agentv1.AgentMessage_Report:
 			h.reports.add(s, kind.Report, h.eventLimit)
 		case *agentv1.AgentMessage_ExecOutput:

@@ -292,16 +292,16 @@ func TestSlowConsumer(t *testing.T) {
 }
 
 func TestOutboxIsBounded(t *testing.T) {
-	o := newOutbox()
+	o := newOutbox(nil)
 	for range maxQueued + 1 {
 		o.add(&agentv1.ServerMessage{})
 	}
 	if _, err := o.next(); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("messages: %v", err)
 	}
-	o = newOutbox()
-	o.want(make([][]byte, maxWanted))
-	o.want(make([][]byte, 1))
+	o = newOutbox(nil)
+	o.want(&agentv1.Want{Hashes: make([][]byte, maxWanted)})
+	o.want(&agentv1.Want{Hashes: make([][]byte, 1)})
 	if _, err := o.next(); !errs.Is(err, errs.Exhausted) {
 		t.Errorf("components: %v", err)
 	}

@@ -52,6 +52,8 @@ const (
 	LevelRunDetails = 6
 	// LevelProvenTogether records a proven generation for many machines in one command.
 	LevelProvenTogether = 6
+	// LevelMembers leaves out of a desired state's hash the members that the machine does not read.
+	LevelMembers = 6
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

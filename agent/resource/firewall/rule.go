@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -24,7 +25,8 @@ const (
 )
 
 // confirmRule allows the confirmation from the machine's own network, its pool and the servers.
-func confirmRule(m *agentv1.MachineComponent) *agentv1.FirewallRule {
+func confirmRule(s *desired.State) *agentv1.FirewallRule {
+	m := s.Machine
 	r := &agentv1.FirewallRule{
 		Name: "confirm", Protocol: "tcp", Ports: []*agentv1.PortRange{{First: confirmPort, Last: confirmPort}},
 		Cidrs: slices.Clone(m.GetServerRanges()),
@@ -32,7 +34,7 @@ func confirmRule(m *agentv1.MachineComponent) *agentv1.FirewallRule {
 	if m.GetCidr() != "" {
 		r.Cidrs = append(r.Cidrs, m.GetCidr())
 	}
-	if m.GetPool() != "" {
+	if m.GetPool() != "" && roster.Listed(s.Members[m.GetPool()], m.GetCidr()) {
 		r.Pools = []string{m.GetPool()}
 	}
 	return r

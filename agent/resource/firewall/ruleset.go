@@ -7,11 +7,12 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-	"google.golang.org/protobuf/proto"
 )
 
 const table = "provisionr"
@@ -167,7 +168,7 @@ func (w *writer) input(leftPort uint32) error {
 	for _, drop := range []bool{true, false} {
 		if !drop {
 			w.chains.WriteString(inputNeeded)
-			if err := w.rule(inbound, "confirm", confirmRule(m)); err != nil {
+			if err := w.rule(inbound, "confirm", confirmRule(w.state)); err != nil {
 				return err
 			}
 			if v := m.GetVpn(); v != nil {

@@ -11,14 +11,11 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const (
-	dialTimeout = time.Second
-	// maxDialed bounds how many machines of a pool are tried, lowest numbers first.
-	maxDialed = 16
-)
+const dialTimeout = time.Second
 
 // dependency holds back the first start of a service until a port in a pool accepts connections. Later starts do not wait: after an
 // outage, services that need each other must all be able to come back.
@@ -59,7 +56,7 @@ func (d *dependency) Apply(context.Context) error {
 func (d *dependency) targets() ([]*agentv1.Member, string) {
 	members := d.state.Members[d.want.Pool]
 	if d.want.Pool != d.state.Machine.GetPool() {
-		return members[:min(len(members), maxDialed)], "pool " + d.want.Pool
+		return roster.Dialed(members), "pool " + d.want.Pool
 	}
 	if m := once.Predecessor(d.state); m != nil {
 		return []*agentv1.Member{m}, m.Name

@@ -317,7 +317,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89, 0}
 }
 
 type ConfirmRequest struct {
@@ -1461,6 +1461,7 @@ type ServerMessage struct {
 	//	*ServerMessage_ReportAck
 	//	*ServerMessage_Trust
 	//	*ServerMessage_Ask
+	//	*ServerMessage_Update
 	Kind          isServerMessage_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1584,6 +1585,15 @@ func (x *ServerMessage) GetAsk() *Ask {
 	return nil
 }
 
+func (x *ServerMessage) GetUpdate() *Update {
+	if x != nil {
+		if x, ok := x.Kind.(*ServerMessage_Update); ok {
+			return x.Update
+		}
+	}
+	return nil
+}
+
 type isServerMessage_Kind interface {
 	isServerMessage_Kind()
 }
@@ -1624,6 +1634,10 @@ type ServerMessage_Ask struct {
 	Ask *Ask `protobuf:"bytes,9,opt,name=ask,proto3,oneof"`
 }
 
+type ServerMessage_Update struct {
+	Update *Update `protobuf:"bytes,10,opt,name=update,proto3,oneof"`
+}
+
 func (*ServerMessage_Welcome) isServerMessage_Kind() {}
 
 func (*ServerMessage_Desired) isServerMessage_Kind() {}
@@ -1641,6 +1655,8 @@ func (*ServerMessage_ReportAck) isServerMessage_Kind() {}
 func (*ServerMessage_Trust) isServerMessage_Kind() {}
 
 func (*ServerMessage_Ask) isServerMessage_Kind() {}
+
+func (*ServerMessage_Update) isServerMessage_Kind() {}
 
 // Ask is a request to a connected agent, which replies with an Answer that has the same ID.
 type Ask struct {
@@ -3472,7 +3488,9 @@ type Hello struct {
 	// True if the agent honours Desired.wait.
 	TakesTurns bool `protobuf:"varint,6,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
 	// The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
-	Level         uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
+	// True if the agent understands Update.
+	TakesUpdates  bool `protobuf:"varint,8,opt,name=takes_updates,json=takesUpdates,proto3" json:"takes_updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3556,6 +3574,13 @@ func (x *Hello) GetLevel() uint32 {
 	return 0
 }
 
+func (x *Hello) GetTakesUpdates() bool {
+	if x != nil {
+		return x.TakesUpdates
+	}
+	return false
+}
+
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -3616,11 +3641,12 @@ func (x *Welcome) GetTrust() *Trust {
 	return nil
 }
 
-// Desired lists the components of a machine's desired state by hash. The agent requests missing components with Want.
+// Desired lists the components of a machine's desired state by hash. Those that the agent is not known to have are sent before it. The
+// agent requests any others with Want.
 type Desired struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The SHA-256 of the sorted component names and hashes. It excludes peer readiness and the machine's programs, because changes
-	// to those need no converge run.
+	// A SHA-256 of what the machine converges to and proves. It excludes what needs no converge run: peer readiness, the machine's
+	// programs and, from feature level 6, the members that the machine neither reads nor probes.
 	Hash []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The pool generation that this state was compiled from.
 	PoolGeneration uint64          `protobuf:"varint,2,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
@@ -3699,6 +3725,221 @@ func (x *Desired) GetHold() *Hold {
 	return nil
 }
 
+// Update changes the desired state that the session's earlier messages amount to. An agent that cannot apply it sends Want.whole.
+type Update struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if Desired.hash stays.
+	Hash           []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	PoolGeneration uint64 `protobuf:"varint,2,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
+	// Those of the components machine, pool and vpn that have changed. Their bodies are sent before this message.
+	Components []*ComponentRef `protobuf:"bytes,3,rep,name=components,proto3" json:"components,omitempty"`
+	// This and hold replace the fields of Desired.
+	Wait          bool            `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`
+	Hold          *Hold           `protobuf:"bytes,5,opt,name=hold,proto3" json:"hold,omitempty"`
+	Members       []*MemberUpdate `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Update) Reset() {
+	*x = Update{}
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Update) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Update) ProtoMessage() {}
+
+func (x *Update) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Update.ProtoReflect.Descriptor instead.
+func (*Update) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *Update) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *Update) GetPoolGeneration() uint64 {
+	if x != nil {
+		return x.PoolGeneration
+	}
+	return 0
+}
+
+func (x *Update) GetComponents() []*ComponentRef {
+	if x != nil {
+		return x.Components
+	}
+	return nil
+}
+
+func (x *Update) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+func (x *Update) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *Update) GetMembers() []*MemberUpdate {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// MemberUpdate changes the membership of one pool.
+type MemberUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// Identifies the result: the first 8 bytes, big-endian, of the SHA-256 of its components' hashes in bytewise order of name.
+	Digest uint64 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// An encoded MemberChanges. It is the same for many machines.
+	Changes       []byte `protobuf:"bytes,3,opt,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberUpdate) Reset() {
+	*x = MemberUpdate{}
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberUpdate) ProtoMessage() {}
+
+func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
+func (*MemberUpdate) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *MemberUpdate) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *MemberUpdate) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+func (x *MemberUpdate) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// MemberChanges names each slot at most once.
+type MemberChanges struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The members that are new or have changed, with their readiness.
+	Put []*Member `protobuf:"bytes,1,rep,name=put,proto3" json:"put,omitempty"`
+	// The indexes of the slots that are gone.
+	Removed []uint32 `protobuf:"varint,2,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	// The indexes of the members of which only the readiness has changed.
+	Toggled       []uint32 `protobuf:"varint,3,rep,packed,name=toggled,proto3" json:"toggled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberChanges) Reset() {
+	*x = MemberChanges{}
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberChanges) ProtoMessage() {}
+
+func (x *MemberChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
+func (*MemberChanges) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *MemberChanges) GetPut() []*Member {
+	if x != nil {
+		return x.Put
+	}
+	return nil
+}
+
+func (x *MemberChanges) GetRemoved() []uint32 {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *MemberChanges) GetToggled() []uint32 {
+	if x != nil {
+		return x.Toggled
+	}
+	return nil
+}
+
 // Hold suspends repairs for a person's maintenance, or for the workflow run that has the machine's turn.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3714,7 +3955,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3967,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3980,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Hold) GetReason() string {
@@ -3776,7 +4017,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +4029,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +4042,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -3819,15 +4060,17 @@ func (x *ComponentRef) GetHash() []byte {
 }
 
 type Want struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hashes        [][]byte               `protobuf:"bytes,1,rep,name=hashes,proto3" json:"hashes,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Hashes [][]byte               `protobuf:"bytes,1,rep,name=hashes,proto3" json:"hashes,omitempty"`
+	// Asks for all components and a Desired.
+	Whole         bool `protobuf:"varint,2,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +4082,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +4095,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -3860,6 +4103,13 @@ func (x *Want) GetHashes() [][]byte {
 		return x.Hashes
 	}
 	return nil
+}
+
+func (x *Want) GetWhole() bool {
+	if x != nil {
+		return x.Whole
+	}
+	return false
 }
 
 // Component is one part of a desired state. Its body is the deterministic encoding of the message type that its name implies.
@@ -3873,7 +4123,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3885,7 +4135,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3898,7 +4148,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Component) GetHash() []byte {
@@ -3967,7 +4217,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4229,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4242,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -4190,7 +4440,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4202,7 +4452,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4215,7 +4465,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *VpnMember) GetName() string {
@@ -4292,7 +4542,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4554,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4567,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -4352,7 +4602,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4614,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4627,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *VpnNode) GetName() string {
@@ -4467,7 +4717,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4479,7 +4729,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4492,7 +4742,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -4558,7 +4808,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4820,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4833,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -4835,7 +5085,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +5097,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +5110,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Command) GetName() string {
@@ -4976,7 +5226,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5238,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5251,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Timer) GetName() string {
@@ -5058,7 +5308,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5320,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5333,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Certificate) GetPath() string {
@@ -5129,7 +5379,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5141,7 +5391,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5154,7 +5404,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Repository) GetName() string {
@@ -5219,7 +5469,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +5481,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +5494,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Package) GetName() string {
@@ -5301,7 +5551,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5563,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5576,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Download) GetPath() string {
@@ -5412,7 +5662,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5674,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5687,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Group) GetName() string {
@@ -5482,7 +5732,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5494,7 +5744,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5507,7 +5757,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -5549,7 +5799,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5811,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5824,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *KernelModule) GetName() string {
@@ -5608,7 +5858,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5620,7 +5870,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5633,7 +5883,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -5666,7 +5916,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5928,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5941,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -5755,7 +6005,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5767,7 +6017,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5780,7 +6030,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -5815,7 +6065,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5827,7 +6077,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5840,7 +6090,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Route) GetTo() string {
@@ -5877,7 +6127,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6139,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6152,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -5961,7 +6211,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5973,7 +6223,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5986,7 +6236,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *File) GetPath() string {
@@ -6164,7 +6414,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6176,7 +6426,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6189,7 +6439,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -6215,7 +6465,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6477,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6490,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Part) GetLine() string {
@@ -6314,7 +6564,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6326,7 +6576,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6339,7 +6589,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *User) GetName() string {
@@ -6440,7 +6690,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6452,7 +6702,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6465,7 +6715,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -6511,7 +6761,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6523,7 +6773,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6536,7 +6786,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -6605,7 +6855,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6617,7 +6867,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6630,7 +6880,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -6671,7 +6921,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6933,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6946,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Service) GetName() string {
@@ -6794,7 +7044,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6806,7 +7056,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6819,7 +7069,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Dependency) GetPool() string {
@@ -6852,7 +7102,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6864,7 +7114,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6877,7 +7127,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -6933,7 +7183,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7195,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7208,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -7000,7 +7250,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7012,7 +7262,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7025,7 +7275,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Member) GetName() string {
@@ -7125,7 +7375,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7137,7 +7387,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7150,7 +7400,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -7269,7 +7519,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7281,7 +7531,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7294,7 +7544,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -7359,7 +7609,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7371,7 +7621,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7384,7 +7634,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -7459,7 +7709,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7471,7 +7721,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7484,7 +7734,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -7514,7 +7764,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7526,7 +7776,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7539,7 +7789,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -7622,7 +7872,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7634,7 +7884,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7647,7 +7897,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -7718,7 +7968,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7730,7 +7980,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7743,7 +7993,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Exec) GetId() string {
@@ -7783,7 +8033,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7795,7 +8045,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7808,7 +8058,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -7834,7 +8084,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +8096,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +8109,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -7950,7 +8200,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7962,7 +8212,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7975,7 +8225,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Verify) GetId() string {
@@ -7994,7 +8244,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8006,7 +8256,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8019,7 +8269,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -8103,7 +8353,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vverify_done\x18\x05 \x01(\v2\x14.agent.v1.VerifyDoneH\x00R\n" +
 	"verifyDone\x12*\n" +
 	"\x06answer\x18\x06 \x01(\v2\x10.agent.v1.AnswerH\x00R\x06answerB\x06\n" +
-	"\x04kind\"\xb7\x03\n" +
+	"\x04kind\"\xe3\x03\n" +
 	"\rServerMessage\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x11.agent.v1.WelcomeH\x00R\awelcome\x12-\n" +
 	"\adesired\x18\x02 \x01(\v2\x11.agent.v1.DesiredH\x00R\adesired\x123\n" +
@@ -8115,7 +8365,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"report_ack\x18\a \x01(\v2\x13.agent.v1.ReportAckH\x00R\treportAck\x12'\n" +
 	"\x05trust\x18\b \x01(\v2\x0f.agent.v1.TrustH\x00R\x05trust\x12!\n" +
-	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03askB\x06\n" +
+	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03ask\x12*\n" +
+	"\x06update\x18\n" +
+	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06updateB\x06\n" +
 	"\x04kind\"\xcf\x03\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
@@ -8254,7 +8506,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06expect\x18\x06 \x01(\tR\x06expect\x12\x0e\n" +
 	"\x02on\x18\a \x01(\tR\x02on\x123\n" +
 	"\atimeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
-	"\aretries\x18\t \x01(\rR\aretries\"\xdc\x01\n" +
+	"\aretries\x18\t \x01(\rR\aretries\"\x81\x02\n" +
 	"\x05Hello\x12#\n" +
 	"\ragent_version\x18\x01 \x01(\tR\fagentVersion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
@@ -8263,7 +8515,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aprogram\x18\x05 \x01(\fR\aprogram\x12\x1f\n" +
 	"\vtakes_turns\x18\x06 \x01(\bR\n" +
 	"takesTurns\x12\x14\n" +
-	"\x05level\x18\a \x01(\rR\x05level\"\x85\x01\n" +
+	"\x05level\x18\a \x01(\rR\x05level\x12#\n" +
+	"\rtakes_updates\x18\b \x01(\bR\ftakesUpdates\"\x85\x01\n" +
 	"\aWelcome\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12;\n" +
 	"\vserver_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -8276,16 +8529,34 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"components\x18\x03 \x03(\v2\x16.agent.v1.ComponentRefR\n" +
 	"components\x12\x12\n" +
 	"\x04wait\x18\x04 \x01(\bR\x04wait\x12\"\n" +
-	"\x04hold\x18\x05 \x01(\v2\x0e.agent.v1.HoldR\x04hold\"b\n" +
+	"\x04hold\x18\x05 \x01(\v2\x0e.agent.v1.HoldR\x04hold\"\xe7\x01\n" +
+	"\x06Update\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\fR\x04hash\x12'\n" +
+	"\x0fpool_generation\x18\x02 \x01(\x04R\x0epoolGeneration\x126\n" +
+	"\n" +
+	"components\x18\x03 \x03(\v2\x16.agent.v1.ComponentRefR\n" +
+	"components\x12\x12\n" +
+	"\x04wait\x18\x04 \x01(\bR\x04wait\x12\"\n" +
+	"\x04hold\x18\x05 \x01(\v2\x0e.agent.v1.HoldR\x04hold\x120\n" +
+	"\amembers\x18\x06 \x03(\v2\x16.agent.v1.MemberUpdateR\amembers\"T\n" +
+	"\fMemberUpdate\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x18\n" +
+	"\achanges\x18\x03 \x01(\fR\achanges\"g\n" +
+	"\rMemberChanges\x12\"\n" +
+	"\x03put\x18\x01 \x03(\v2\x10.agent.v1.MemberR\x03put\x12\x18\n" +
+	"\aremoved\x18\x02 \x03(\rR\aremoved\x12\x18\n" +
+	"\atoggled\x18\x03 \x03(\rR\atoggled\"b\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\tR\x03run\"6\n" +
 	"\fComponentRef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\"\x1e\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\"4\n" +
 	"\x04Want\x12\x16\n" +
-	"\x06hashes\x18\x01 \x03(\fR\x06hashes\"3\n" +
+	"\x06hashes\x18\x01 \x03(\fR\x06hashes\x12\x14\n" +
+	"\x05whole\x18\x02 \x01(\bR\x05whole\"3\n" +
 	"\tComponent\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\"\x8c\b\n" +
@@ -8795,7 +9066,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -8846,205 +9117,213 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Hello)(nil),                  // 46: agent.v1.Hello
 	(*Welcome)(nil),                // 47: agent.v1.Welcome
 	(*Desired)(nil),                // 48: agent.v1.Desired
-	(*Hold)(nil),                   // 49: agent.v1.Hold
-	(*ComponentRef)(nil),           // 50: agent.v1.ComponentRef
-	(*Want)(nil),                   // 51: agent.v1.Want
-	(*Component)(nil),              // 52: agent.v1.Component
-	(*MachineComponent)(nil),       // 53: agent.v1.MachineComponent
-	(*VpnMember)(nil),              // 54: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 55: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 56: agent.v1.VpnNode
-	(*OperatingSystem)(nil),        // 57: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 58: agent.v1.PoolComponent
-	(*Command)(nil),                // 59: agent.v1.Command
-	(*Timer)(nil),                  // 60: agent.v1.Timer
-	(*Certificate)(nil),            // 61: agent.v1.Certificate
-	(*Repository)(nil),             // 62: agent.v1.Repository
-	(*Package)(nil),                // 63: agent.v1.Package
-	(*Download)(nil),               // 64: agent.v1.Download
-	(*Group)(nil),                  // 65: agent.v1.Group
-	(*Ssh)(nil),                    // 66: agent.v1.Ssh
-	(*KernelModule)(nil),           // 67: agent.v1.KernelModule
-	(*Swap)(nil),                   // 68: agent.v1.Swap
-	(*Filesystem)(nil),             // 69: agent.v1.Filesystem
-	(*Networking)(nil),             // 70: agent.v1.Networking
-	(*Route)(nil),                  // 71: agent.v1.Route
-	(*OsPolicy)(nil),               // 72: agent.v1.OsPolicy
-	(*File)(nil),                   // 73: agent.v1.File
-	(*Parts)(nil),                  // 74: agent.v1.Parts
-	(*Part)(nil),                   // 75: agent.v1.Part
-	(*User)(nil),                   // 76: agent.v1.User
-	(*Firewall)(nil),               // 77: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 78: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 79: agent.v1.PortRange
-	(*Service)(nil),                // 80: agent.v1.Service
-	(*Dependency)(nil),             // 81: agent.v1.Dependency
-	(*Initializer)(nil),            // 82: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 83: agent.v1.MemberChunk
-	(*Member)(nil),                 // 84: agent.v1.Member
-	(*Report)(nil),                 // 85: agent.v1.Report
-	(*Failure)(nil),                // 86: agent.v1.Failure
-	(*Facts)(nil),                  // 87: agent.v1.Facts
-	(*ReportAck)(nil),              // 88: agent.v1.ReportAck
-	(*Proof)(nil),                  // 89: agent.v1.Proof
-	(*ResourceChange)(nil),         // 90: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 91: agent.v1.Exec
-	(*ExecCancel)(nil),             // 92: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 93: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 94: agent.v1.Verify
-	(*VerifyDone)(nil),             // 95: agent.v1.VerifyDone
-	nil,                            // 96: agent.v1.Task.EnvironmentEntry
-	nil,                            // 97: agent.v1.Task.SecretsEntry
-	nil,                            // 98: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 99: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 100: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 101: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 102: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 103: agent.v1.Command.EnvironmentEntry
-	nil,                            // 104: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 105: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 106: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 107: google.protobuf.Duration
+	(*Update)(nil),                 // 49: agent.v1.Update
+	(*MemberUpdate)(nil),           // 50: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 51: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 52: agent.v1.Hold
+	(*ComponentRef)(nil),           // 53: agent.v1.ComponentRef
+	(*Want)(nil),                   // 54: agent.v1.Want
+	(*Component)(nil),              // 55: agent.v1.Component
+	(*MachineComponent)(nil),       // 56: agent.v1.MachineComponent
+	(*VpnMember)(nil),              // 57: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 58: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 59: agent.v1.VpnNode
+	(*OperatingSystem)(nil),        // 60: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 61: agent.v1.PoolComponent
+	(*Command)(nil),                // 62: agent.v1.Command
+	(*Timer)(nil),                  // 63: agent.v1.Timer
+	(*Certificate)(nil),            // 64: agent.v1.Certificate
+	(*Repository)(nil),             // 65: agent.v1.Repository
+	(*Package)(nil),                // 66: agent.v1.Package
+	(*Download)(nil),               // 67: agent.v1.Download
+	(*Group)(nil),                  // 68: agent.v1.Group
+	(*Ssh)(nil),                    // 69: agent.v1.Ssh
+	(*KernelModule)(nil),           // 70: agent.v1.KernelModule
+	(*Swap)(nil),                   // 71: agent.v1.Swap
+	(*Filesystem)(nil),             // 72: agent.v1.Filesystem
+	(*Networking)(nil),             // 73: agent.v1.Networking
+	(*Route)(nil),                  // 74: agent.v1.Route
+	(*OsPolicy)(nil),               // 75: agent.v1.OsPolicy
+	(*File)(nil),                   // 76: agent.v1.File
+	(*Parts)(nil),                  // 77: agent.v1.Parts
+	(*Part)(nil),                   // 78: agent.v1.Part
+	(*User)(nil),                   // 79: agent.v1.User
+	(*Firewall)(nil),               // 80: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 81: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 82: agent.v1.PortRange
+	(*Service)(nil),                // 83: agent.v1.Service
+	(*Dependency)(nil),             // 84: agent.v1.Dependency
+	(*Initializer)(nil),            // 85: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 86: agent.v1.MemberChunk
+	(*Member)(nil),                 // 87: agent.v1.Member
+	(*Report)(nil),                 // 88: agent.v1.Report
+	(*Failure)(nil),                // 89: agent.v1.Failure
+	(*Facts)(nil),                  // 90: agent.v1.Facts
+	(*ReportAck)(nil),              // 91: agent.v1.ReportAck
+	(*Proof)(nil),                  // 92: agent.v1.Proof
+	(*ResourceChange)(nil),         // 93: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 94: agent.v1.Exec
+	(*ExecCancel)(nil),             // 95: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 96: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 97: agent.v1.Verify
+	(*VerifyDone)(nil),             // 98: agent.v1.VerifyDone
+	nil,                            // 99: agent.v1.Task.EnvironmentEntry
+	nil,                            // 100: agent.v1.Task.SecretsEntry
+	nil,                            // 101: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 102: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 103: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 104: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 105: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 106: agent.v1.Command.EnvironmentEntry
+	nil,                            // 107: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 108: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 109: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 110: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	106, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	106, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	109, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	109, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
 	46,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	51,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	85,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	93,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	95,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	54,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	88,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	96,  // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	98,  // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
 	47,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
 	48,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	52,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	91,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	92,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	94,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	88,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	55,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	94,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	95,  // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	97,  // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	91,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	29,  // 20: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	30,  // 21: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	32,  // 22: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	34,  // 23: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	35,  // 24: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	42,  // 25: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	36,  // 26: agent.v1.Ask.task:type_name -> agent.v1.Task
-	38,  // 27: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	25,  // 28: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	28,  // 29: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	31,  // 30: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	33,  // 31: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	43,  // 32: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	37,  // 33: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	39,  // 34: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	26,  // 35: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	106, // 36: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	27,  // 37: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	5,   // 38: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	48,  // 39: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	52,  // 40: agent.v1.Preview.components:type_name -> agent.v1.Component
-	90,  // 41: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	90,  // 42: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	96,  // 43: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	107, // 44: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	107, // 45: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	97,  // 46: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	41,  // 47: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	106, // 48: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	106, // 49: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	107, // 50: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	40,  // 51: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	45,  // 52: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	44,  // 53: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	107, // 54: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	106, // 55: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	106, // 56: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 57: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	50,  // 58: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	49,  // 59: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	106, // 60: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	57,  // 61: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	98,  // 62: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	54,  // 63: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	99,  // 64: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	56,  // 65: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	62,  // 66: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	63,  // 67: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	73,  // 68: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	76,  // 69: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	107, // 70: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	77,  // 71: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	80,  // 72: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	100, // 73: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	64,  // 74: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	65,  // 75: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	66,  // 76: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	101, // 77: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	67,  // 78: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	68,  // 79: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	69,  // 80: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	70,  // 81: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	72,  // 82: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 83: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	45,  // 84: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	59,  // 85: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	60,  // 86: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	61,  // 87: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	102, // 88: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	103, // 89: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	107, // 90: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	104, // 91: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	107, // 92: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	105, // 93: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	71,  // 94: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	74,  // 95: agent.v1.File.parts:type_name -> agent.v1.Parts
-	75,  // 96: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	78,  // 97: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	78,  // 98: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	79,  // 99: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	81,  // 100: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	82,  // 101: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	107, // 102: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	84,  // 103: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	89,  // 104: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	90,  // 105: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	87,  // 106: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	86,  // 107: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	0,   // 108: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	27,  // 109: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	1,   // 110: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	86,  // 111: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	106, // 112: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	86,  // 113: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	107, // 114: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 115: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 116: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 117: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 118: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 119: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 120: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 121: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 122: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 123: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 124: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 125: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 126: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 127: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 128: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 129: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 130: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 131: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 132: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	124, // [124:133] is the sub-list for method output_type
-	115, // [115:124] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	49,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	29,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	30,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	32,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	34,  // 24: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	35,  // 25: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	42,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	36,  // 27: agent.v1.Ask.task:type_name -> agent.v1.Task
+	38,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	25,  // 29: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	28,  // 30: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	31,  // 31: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	33,  // 32: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	43,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	37,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	39,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	26,  // 36: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	109, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	27,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	5,   // 39: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	48,  // 40: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	55,  // 41: agent.v1.Preview.components:type_name -> agent.v1.Component
+	93,  // 42: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	93,  // 43: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	99,  // 44: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	110, // 45: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	110, // 46: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	100, // 47: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	41,  // 48: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	109, // 49: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	109, // 50: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	110, // 51: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	40,  // 52: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	45,  // 53: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	44,  // 54: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	110, // 55: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	109, // 56: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	109, // 57: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 58: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	53,  // 59: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	52,  // 60: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	53,  // 61: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	52,  // 62: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	50,  // 63: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	87,  // 64: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	109, // 65: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	60,  // 66: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	101, // 67: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	57,  // 68: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	102, // 69: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	59,  // 70: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	65,  // 71: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	66,  // 72: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	76,  // 73: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	79,  // 74: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	110, // 75: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	80,  // 76: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	83,  // 77: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	103, // 78: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	67,  // 79: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	68,  // 80: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	69,  // 81: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	104, // 82: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	70,  // 83: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	71,  // 84: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	72,  // 85: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	73,  // 86: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	75,  // 87: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 88: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	45,  // 89: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	62,  // 90: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	63,  // 91: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	64,  // 92: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	105, // 93: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	106, // 94: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	110, // 95: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	107, // 96: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	110, // 97: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	108, // 98: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	74,  // 99: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	77,  // 100: agent.v1.File.parts:type_name -> agent.v1.Parts
+	78,  // 101: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	81,  // 102: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	81,  // 103: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	82,  // 104: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	84,  // 105: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	85,  // 106: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	110, // 107: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	87,  // 108: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	92,  // 109: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	93,  // 110: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	90,  // 111: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	89,  // 112: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	0,   // 113: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	27,  // 114: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	1,   // 115: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	89,  // 116: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	109, // 117: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	89,  // 118: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	110, // 119: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 120: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 121: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 122: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 123: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 124: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 125: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 126: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 127: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 128: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 129: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 130: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 131: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 132: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 133: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 134: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 135: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 136: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 137: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	129, // [129:138] is the sub-list for method output_type
+	120, // [120:129] is the sub-list for method input_type
+	120, // [120:120] is the sub-list for extension type_name
+	120, // [120:120] is the sub-list for extension extendee
+	0,   // [0:120] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -9070,6 +9349,7 @@ func file_agent_v1_agent_proto_init() {
 		(*ServerMessage_ReportAck)(nil),
 		(*ServerMessage_Trust)(nil),
 		(*ServerMessage_Ask)(nil),
+		(*ServerMessage_Update)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[20].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
@@ -9091,7 +9371,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Output)(nil),
 		(*Answer_Measurement)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[70].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[73].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -9100,11 +9380,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[73].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[77].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[82].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[86].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[90].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[76].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[80].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[93].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -9116,7 +9396,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   103,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

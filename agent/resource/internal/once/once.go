@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -83,10 +84,5 @@ func HasData(h *host.Host, name string) (bool, error) {
 
 // Predecessor returns the member of the machine's pool with the next lower number, or nil on the first, which does the work of the pool.
 func Predecessor(s *desired.State) *agentv1.Member {
-	for _, m := range slices.Backward(s.Members[s.Machine.GetPool()]) {
-		if m.Index < s.Machine.GetIndex() && !m.Leaving {
-			return m
-		}
-	}
-	return nil
+	return roster.Predecessor(s.Members[s.Machine.GetPool()], s.Machine.GetIndex())
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -18,6 +19,8 @@ type Renderer struct {
 	data      tmpl.Data
 	secrets   desired.Secrets
 	revisions map[string]uint64
+	// members lists the machine's pool, which may be large, once a template is rendered.
+	members func() []tmpl.Member
 }
 
 // New returns the renderer of a state.
@@ -36,7 +39,7 @@ func New(s *desired.State) *Renderer {
 	for name, text := range s.Pool.GetStructuredVariables() {
 		_ = r.data.AddStructured(name, text) // The server has checked it. One that is invalid is missing, and fails its templates.
 	}
-	r.data.Pool.Members = membersOf(s, m.GetPool())
+	r.members = sync.OnceValue(func() []tmpl.Member { return membersOf(s, m.GetPool()) })
 	r.data.Members = func(pool string) []tmpl.Member { return membersOf(s, pool) }
 	for _, ref := range s.Pool.GetSecrets() {
 		r.revisions[ref.Name] = ref.Revision
@@ -69,6 +72,7 @@ func (r *Renderer) Template(ctx context.Context, what, template string) (text []
 	var used []string
 	var failed error
 	data := r.data
+	data.Pool.Members = r.members()
 	data.Secret = func(name string) (string, error) {
 		value, err := r.secret(ctx, name)
 		if err != nil {

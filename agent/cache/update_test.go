@@ -1,0 +1,107 @@
+package cache_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/agent/cache"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// put returns the update that gives the empty pool p a member at an address.
+func put(address string) *agentv1.Update {
+	m := &agentv1.Member{Name: "p-2", Fqdn: "p-2.d", Index: 2, Address: address, Ready: true}
+	after, _ := roster.New("p", m)
+	changes, _ := proto.Marshal(&agentv1.MemberChanges{Put: after.Members})
+	return &agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: after.Digest, Changes: changes}}}
+}
+
+func update(t *testing.T, c *cache.Cache, u *agentv1.Update) *desired.State {
+	t.Helper()
+	s, err := c.Update(u)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// onDisk returns the addresses of the members as a restarted agent would see them.
+func onDisk(t *testing.T, dir string) string {
+	t.Helper()
+	s, err := cache.Read(dir, acceptAll)
+	if s == nil {
+		t.Fatalf("no state on disk: %v", err)
+	}
+	var addresses []string
+	for _, m := range s.Members["p"] {
+		addresses = append(addresses, m.Address)
+	}
+	return fmt.Sprint(addresses)
+}
+
+func TestNamesAreSavedLater(t *testing.T) {
+	dir := t.TempDir()
+	c := open(t, dir)
+	fill(t, c, "one")
+	update(t, c, put("10.0.0.1"))
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	s := update(t, c, put("10.0.0.2"))
+	if got := onDisk(t, dir); got != "[10.0.0.1]" || s.Members["p"][0].Address != "10.0.0.2" || len(c.Missing(s.Desired())) > 0 {
+		t.Errorf("before a flush: %s on disk, and %v in memory", got, s.Members)
+	}
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	files, _ := filepath.Glob(filepath.Join(dir, "components", "*"))
+	if got := onDisk(t, dir); got != "[10.0.0.2]" || len(files) != 4 {
+		t.Errorf("after it: %s on disk in %d files", got, len(files))
+	}
+}
+
+func TestUpdateThatMattersIsSavedAtOnce(t *testing.T) {
+	for name, u := range map[string]*agentv1.Update{
+		"hash": {Hash: make([]byte, 32)}, "wait": {Wait: true}, "hold": {Hold: &agentv1.Hold{Reason: "repair"}},
+	} {
+		dir := t.TempDir()
+		c := open(t, dir)
+		fill(t, c, "one")
+		update(t, c, put("10.0.0.1"))
+		if update(t, c, u); onDisk(t, dir) != "[10.0.0.1]" {
+			t.Errorf("a new %s was not saved", name)
+		}
+	}
+}
+
+func TestInvalidUpdateChangesNothing(t *testing.T) {
+	c := open(t, t.TempDir())
+	fill(t, c, "one")
+	other := put("10.0.0.1")
+	other.Members[0].Digest++
+	for _, u := range []*agentv1.Update{put("no address"), other, {Components: []*agentv1.ComponentRef{{Name: "pool", Hash: make([]byte, 32)}}}} {
+		if _, err := c.Update(u); !errs.Is(err, errs.Invalid) || len(c.Load().Members) > 0 {
+			t.Errorf("%v: error %v", u, err)
+		}
+	}
+}
+
+func TestSharedCachesHaveOneCopy(t *testing.T) {
+	var shelf roster.Shelf
+	var members []*agentv1.Member
+	for range 2 {
+		c := open(t, t.TempDir())
+		c.Share(&shelf)
+		fill(t, c, "one")
+		members = append(members, update(t, c, put("10.0.0.1")).Members["p"]...)
+	}
+	if members[0] != members[1] {
+		t.Error("each has its own member")
+	}
+}

@@ -1,0 +1,67 @@
+package roster
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// The functions of this file select, from a list sorted by index, the members that a machine depends on. The agent acts on their result
+// and the server hashes it, so the two agree on which changes need a converge run.
+
+const (
+	// In a pool of up to AllPeers machines, each probes all others. In a larger one, each probes RingPeers.
+	AllPeers  = 20
+	RingPeers = 4
+	// maxDialed bounds how many machines of another pool a service waits for.
+	maxDialed = 16
+)
+
+// Find returns the position of an index in members, or where it would be.
+func Find(members []*agentv1.Member, index uint32) (int, bool) {
+	return slices.BinarySearchFunc(members, index, func(m *agentv1.Member, index uint32) int { return cmp.Compare(m.Index, index) })
+}
+
+// AppendPeers appends the members that a machine probes, of those with a machine and an address: all others in a small pool, or else its
+// successors in the ring of slots, which gives every machine the same number of observers.
+func AppendPeers(to, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
+	start, _ := Find(members, index)
+	had := len(to)
+	for i := range members {
+		if m := members[(start+i)%len(members)]; m.MachineId != "" && m.MachineId != machineID && m.Address != "" {
+			if to = append(to, m); len(to)-had == AllPeers {
+				return to[:had+RingPeers]
+			}
+		}
+	}
+	slices.SortFunc(to[had:], func(a, b *agentv1.Member) int { return cmp.Compare(a.Index, b.Index) })
+	return to
+}
+
+// Predecessor returns the staying member with the next lower index, or nil.
+func Predecessor(members []*agentv1.Member, index uint32) *agentv1.Member {
+	at, _ := Find(members, index)
+	for _, m := range slices.Backward(members[:at]) {
+		if !m.Leaving {
+			return m
+		}
+	}
+	return nil
+}
+
+// Dialed returns the members of another pool that a service waits for: those with the lowest numbers.
+func Dialed(members []*agentv1.Member) []*agentv1.Member {
+	return members[:min(len(members), maxDialed)]
+}
+
+// Listed reports whether a machine's firewall lists its pool's members as observers. In a large pool, the range of the machine's network
+// stands for them if it holds them all.
+func Listed(members []*agentv1.Member, cidr string) bool {
+	network, _ := netip.ParsePrefix(cidr) // The zero value contains nothing.
+	return len(members) <= AllPeers || slices.ContainsFunc(members, func(m *agentv1.Member) bool {
+		address, err := netip.ParseAddr(m.Address)
+		return err == nil && !network.Contains(address)
+	})
+}

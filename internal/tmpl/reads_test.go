@@ -1,0 +1,24 @@
+package tmpl
+
+import "testing"
+
+func TestReadsMembers(t *testing.T) {
+	for want, texts := range map[bool][]string{
+		true: {
+			`{{ len .Pool.Members }}`, `{{ if .Vars.x }}{{ range .Pool.Members }}{{ end }}{{ end }}`, `{{ with .Pool }}{{ .Members }}{{ end }}`,
+			`{{ . }}`, `{{ (.Pool).Members }}`, `{{ $p := .Pool }}`, `{{ range .Vars.list }}{{ $.Pool.Members }}{{ end }}`,
+			`{{ range .Vars.list }}{{ print $ }}{{ end }}`, `{{ with .Vars.x }}{{ else }}{{ . }}{{ end }}`,
+			`{{ define "x" }}{{ .Name }}{{ end }}{{ template "x" . }}`, `{{ invalid`,
+		},
+		false: {
+			`Members`, `{{ .Pool.Name }} {{ .Machine.Pool }} {{ .Vars.Members }}`, `{{ range $i, $x := .Vars.list }}{{ . }}{{ $x }}{{ end }}`,
+			`{{ range members "db" }}{{ .Address }} {{ $.Pool.Domain }}{{ end }}`,
+		},
+	} {
+		for _, text := range texts {
+			if ReadsMembers(text) != want {
+				t.Errorf("%s: want %t", text, want)
+			}
+		}
+	}
+}
