@@ -67,10 +67,9 @@ func (b *base) awaitPool(ctx context.Context, name string, generation uint64) ([
 		if pool == nil || pool.GetMetadata().GetDeleted() != nil {
 			return nil, errs.New(errs.Conflict, "pool %s was applied, but then deleted", name)
 		}
-		view := poolview.Of(snapshot, pool)
-		obstacle, final := view.Await(generation)
+		obstacle, final := b.statuses.Await(snapshot, pool, generation)
 		if obstacle == "" {
-			return provenHolders(view, pool), nil
+			return provenHolders(poolview.Of(snapshot, pool), pool), nil
 		}
 		kind, hint := errs.Conflict, ""
 		if !final {

@@ -15,6 +15,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/inquiry"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -24,6 +25,7 @@ type base struct {
 	desk     *inquiry.Desk
 	pools    *tracker
 	machines *tracker
+	statuses poolview.Statuses
 	// watches has one token for each watch that runs.
 	watches chan struct{}
 }

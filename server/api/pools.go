@@ -26,7 +26,7 @@ func (s *poolService) ListPools(ctx context.Context, req *provisionrv1.ListPools
 	}
 	resp := &provisionrv1.ListPoolsResponse{Version: snapshot.Version()}
 	for p := range snapshot.Pools() {
-		resp.Pools = append(resp.Pools, withStatus(snapshot, p))
+		resp.Pools = append(resp.Pools, s.withStatus(snapshot, p))
 	}
 	return resp, nil
 }
@@ -40,7 +40,7 @@ func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequ
 	if p == nil {
 		return nil, notFound("pool", req.Name)
 	}
-	return withStatus(snapshot, p), nil
+	return s.withStatus(snapshot, p), nil
 }
 
 func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReachRequest) (*provisionrv1.ListReachResponse, error) {
@@ -53,10 +53,10 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 }
 
 // withStatus returns the pool with its derived status; all else is shared with the row.
-func withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
+func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	return &provisionrv1.Pool{
 		ApiVersion: p.ApiVersion, Kind: p.Kind, Metadata: p.Metadata, Spec: p.Spec,
-		Status: poolview.Of(snapshot, p).Status(), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet, Images: p.Images,
+		Status: b.statuses.Of(snapshot, p), Rollout: p.Rollout, Initializations: p.Initializations, Fleet: p.Fleet, Images: p.Images,
 	}
 }
 

@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,16 +15,6 @@ import (
 type watchService struct {
 	provisionrv1.UnimplementedWatchServiceServer
 	*base
-
-	// newest holds the pools of the snapshot that a watch read last.
-	newest atomic.Pointer[listedPools]
-}
-
-// listedPools shares the pools of one snapshot among watches, because each status takes a pass over the pool's machines.
-type listedPools struct {
-	snapshot *state.Snapshot
-	// byRow maps each row to a function that computes its listed form once.
-	byRow sync.Map
 }
 
 // watchPause is the minimum time between two batches of a watch.
@@ -97,14 +85,4 @@ func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.R
 		return runSummary(row)
 	}
 	return row
-}
-
-func (s *watchService) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
-	pools := s.newest.Load()
-	if pools == nil || pools.snapshot != snapshot {
-		pools = &listedPools{snapshot: snapshot}
-		s.newest.Store(pools)
-	}
-	listed, _ := pools.byRow.LoadOrStore(p, sync.OnceValue(func() *provisionrv1.Pool { return withStatus(snapshot, p) }))
-	return listed.(func() *provisionrv1.Pool)()
 }

@@ -10,6 +10,7 @@
 // Invariants, each with a test:
 //   - [Slot.OutOfService] alone says whether a slot counts against the [Budget].
 //   - A view that was updated slot by slot equals one that is made anew.
+//   - [Statuses] gives the status of a view that is made anew.
 //   - A proof whose observer is silent is missing, not proven: see [Proofs].
 //   - Nothing is decided by the text of a message.
 //

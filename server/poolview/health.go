@@ -27,10 +27,7 @@ func CheckFault(name, on string, holds int) string {
 // of them have it.
 func (v *Pool) Health() string {
 	s, p := v.snapshot, v.record
-	for _, c := range s.PoolAt(p, state.Wanted(p, nil)).GetSpec().GetChecks() {
-		if c.GetOn() != "any" && c.GetOn() != "one" {
-			continue
-		}
+	for _, c := range poolWideChecks(s, p) {
 		holds, asked := 0, true
 		for _, slot := range v.slots {
 			if !slot.Ready {
@@ -46,4 +43,10 @@ func (v *Pool) Health() string {
 		}
 	}
 	return ""
+}
+
+// poolWideChecks returns the checks of a pool's settled generation that must pass on any machine, or on exactly one.
+func poolWideChecks(s *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Check {
+	checks := slices.Clone(s.PoolAt(p, state.Wanted(p, nil)).GetSpec().GetChecks())
+	return slices.DeleteFunc(checks, func(c *provisionrv1.Check) bool { return c.GetOn() != "any" && c.GetOn() != "one" })
 }

@@ -52,8 +52,8 @@ func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provis
 
 // Await tells those who wait for a generation whether the pool is ready with it. If not, it returns why, and whether waiting is
 // pointless because the generation was halted, rolled back or superseded.
-func (v *Pool) Await(generation uint64) (obstacle string, final bool) {
-	outcome, status := Outcome(v.snapshot, v.record, generation), v.Status()
+func (st *Statuses) Await(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (obstacle string, final bool) {
+	outcome, status := Outcome(s, p, generation), st.Of(s, p)
 	switch {
 	case outcome.GetEndedBy() != 0:
 		return outcome.GetMessage(), true
@@ -62,5 +62,5 @@ func (v *Pool) Await(generation uint64) (obstacle string, final bool) {
 	case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_HALTED:
 		return outcome.GetMessage(), true
 	}
-	return fmt.Sprintf("pool %s is %s: %s", v.record.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
+	return fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
 }

@@ -57,7 +57,7 @@ func (v *Pool) Slots() iter.Seq[Slot] { return slices.Values(v.slots) }
 
 // WorstFirst returns all slots: those that are down and serve nobody, then the others, each by index.
 func (v *Pool) WorstFirst() []Slot {
-	rank := func(s Slot) int { return when(!s.Down || s.Serving, 1) }
+	rank := func(s Slot) int { return when(!s.worst(), 1) }
 	return slices.SortedStableFunc(v.Slots(), func(a, b Slot) int { return cmp.Compare(rank(a), rank(b)) })
 }
 

@@ -112,6 +112,9 @@ func (s Slot) repairing() bool {
 	return s.Member && s.Turn != nil && !s.Ready && !s.Leaving && !s.HeldByHand()
 }
 
+// worst reports whether the machine is down and serves nobody.
+func (s Slot) worst() bool { return s.Down && !s.Serving }
+
 // HeldByHand reports whether a person holds the machine.
 func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 

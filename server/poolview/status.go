@@ -3,6 +3,7 @@ package poolview
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -24,10 +25,15 @@ const maxFailures = 10
 
 // Status sums a pool up for people. Heirs count as machines, but do not affect the pool's state because they are not in service yet.
 func (v *Pool) Status() *provisionrv1.PoolStatus {
-	p, c := v.record, v.census()
+	return v.status(v.census(v.snapshot.MachinesOf(v.record.GetMetadata().GetName())))
+}
+
+func (v *Pool) status(c census) *provisionrv1.PoolStatus {
+	p := v.record
+	c.delay = v.delay(c)
 	generation, size := p.GetMetadata().GetGeneration(), p.GetSpec().GetSize()
 	status := &provisionrv1.PoolStatus{
-		Machines: c.machines, Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
+		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
 		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p),
 	}
 	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
@@ -74,51 +80,61 @@ func (v *Pool) progress(c census) string {
 	return text
 }
 
+// delay describes the first thing that the pool waits for, or returns "".
+func (v *Pool) delay(c census) string {
+	p := v.record
+	if halted := p.GetRollout().GetHalted(); halted != "" {
+		return fmt.Sprintf("generation %d is halted: %s", p.GetMetadata().GetGeneration(), halted)
+	}
+	if c.delay == "" && c.free > 0 && p.GetMetadata().GetDeleted() == nil {
+		if err := v.snapshot.Room(p); err != nil {
+			return fmt.Sprintf("%d cannot be created: %s", c.free, state.Sentence(err))
+		}
+	}
+	return c.delay
+}
+
 // census holds what a pool's status says beside the view's sums.
 type census struct {
-	machines uint32
-	// held counts the ready machines that have not been given the current generation.
-	heirs, held        int
+	counts
 	failures, warnings []*provisionrv1.SlotFailure
-	// down describes the first machine that is down, and delay the first thing that the pool waits for.
+	// down describes the first machine that is down, and delay the first thing that a machine waits for.
 	down, delay string
 	// holds describes the first machines that are held.
 	holds []string
 }
 
-func (v *Pool) census() census {
-	s, p := v.snapshot, v.record
-	var c census
-	if halted := p.GetRollout().GetHalted(); halted != "" {
-		c.delay = fmt.Sprintf("generation %d is halted: %s", p.GetMetadata().GetGeneration(), halted)
+// counts are the numbers of a census. held counts the ready machines that have not been given the current generation, and free the
+// slots that need a machine.
+type counts struct{ machines, heirs, held, free int }
+
+// census counts the machines and the view's slots. Heirs and former holders can be blocked too, so the slots are not enough.
+func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
+	for m := range machines {
+		c.countMachine(v.snapshot, m)
 	}
-	// Heirs and former holders can be blocked too, so this looks at machines instead of slots.
-	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		status, slot := m.GetStatus(), m.GetSpec().GetSlot()
-		if status.GetPhase() == gone {
-			continue
-		}
-		c.machines++
-		c.heirs += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
-		if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
-			c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
-		}
-		c.delay = cmp.Or(c.delay, s.DrainHint(m))
-	}
-	free := 0
 	for _, slot := range v.WorstFirst() {
-		free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
-		c.count(slot, p.GetMetadata().GetGeneration())
-	}
-	if free > 0 && p.GetMetadata().GetDeleted() == nil {
-		if err := s.Room(p); err != nil {
-			c.delay = cmp.Or(c.delay, fmt.Sprintf("%d cannot be created: %s", free, state.Sentence(err)))
-		}
+		c.countSlot(v.record, slot)
 	}
 	return c
 }
 
-func (c *census) count(slot Slot, generation uint64) {
+func (c *census) countMachine(s *state.Snapshot, m *provisionrv1.Machine) {
+	status, slot := m.GetStatus(), m.GetSpec().GetSlot()
+	if status.GetPhase() == gone {
+		return
+	}
+	c.machines++
+	c.heirs += when(s.Slot(slot).GetHeir() == m.GetMetadata().GetName(), 1)
+	if f := status.GetFailure(); f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED {
+		c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
+	}
+	c.delay = cmp.Or(c.delay, s.DrainHint(m))
+}
+
+func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
+	c.free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
+	generation := p.GetMetadata().GetGeneration()
 	status := slot.Holder.GetStatus()
 	if slot.Hold != nil {
 		// It is down or behind on purpose, which does not make its pool degraded.

@@ -13,7 +13,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
-	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -38,7 +37,8 @@ func (t target) ids(s *state.Snapshot) []string {
 }
 
 // unready returns why the target is not ready according to the state, or "".
-func (t target) unready(s *state.Snapshot) string {
+func (t target) unready(x *executor) string {
+	s := x.Store.Read()
 	if t.pool == "" {
 		if status := s.Machine(t.machine).GetStatus(); status.GetPhase() != provisionrv1.Phase_PHASE_READY {
 			return joinReasons(state.PhaseName(status.GetPhase()), status.GetReason())
@@ -49,7 +49,7 @@ func (t target) unready(s *state.Snapshot) string {
 	if pool == nil {
 		return "pool " + t.pool + " no longer exists"
 	}
-	obstacle, _ := poolview.Of(s, pool).Await(pool.GetMetadata().GetGeneration())
+	obstacle, _ := x.statuses.Await(s, pool, pool.GetMetadata().GetGeneration())
 	return obstacle
 }
 
@@ -89,7 +89,7 @@ func (x *executor) awaitGenerations(ctx context.Context, generations map[string]
 		for _, name := range slices.Sorted(maps.Keys(generations)) {
 			obstacle, final := "pool "+name+" no longer exists", true
 			if pool := s.Pool(name); pool != nil {
-				obstacle, final = poolview.Of(s, pool).Await(generations[name])
+				obstacle, final = x.statuses.Await(s, pool, generations[name])
 			}
 			if final {
 				out = outcomeOf(errs.New(errs.Conflict, "%s", obstacle))
@@ -115,7 +115,7 @@ func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
 		}
 		x.report(ctx, outcome{problem: "must stay ready for " + a.soak.String()})
 		for end := time.Now().Add(a.soak); time.Now().Before(end) && sleep(ctx, retryInterval); {
-			if problem := a.unready(x.Store.Read()); problem != "" {
+			if problem := a.unready(x); problem != "" {
 				return problem
 			}
 		}
@@ -129,7 +129,7 @@ func (a awaitReady) verify(ctx context.Context, x *executor) string {
 		defer cancel()
 		return cmp.Or(outcomeOf(x.Agents.Verify(ctx, id)).problem, stillHeld(x.Store.Read().Machine(id)))
 	})
-	return cmp.Or(cmp.Or(failures...), a.unready(x.Store.Read()))
+	return cmp.Or(cmp.Or(failures...), a.unready(x))
 }
 
 // awaitCheck waits until a check passes on the target.

@@ -12,6 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -80,7 +81,8 @@ type term struct {
 	// inFlight cancels operations by id. It is nil until the first pass has dispatched.
 	inFlight map[string]context.CancelFunc
 	// scanned is, by workflow, the log index up to which no event is left for its triggers.
-	scanned map[string]uint64
+	scanned  map[string]uint64
+	statuses poolview.Statuses
 
 	mu       sync.Mutex
 	outcomes map[string]outcome
