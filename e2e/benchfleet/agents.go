@@ -1,11 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,19 +14,24 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/agent/watch"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/internal/roster"
 )
 
 // Agents runs the machines of one child, by slot.
 type Agents struct {
 	expected atomic.Pointer[Peer]
+	shelf    roster.Shelf
 
 	mu       sync.Mutex
 	machines map[string]*machine
 }
 
 // Boot describes a machine to start.
-type Boot struct{ Slot, UserData, Dir string }
+type Boot struct {
+	Slot, UserData, Dir string
+	// Shares makes the agent share the membership with the others of its process.
+	Shares bool
+}
 
 // Peer is a member of a pool.
 type Peer struct {
@@ -58,7 +61,12 @@ func (a *Agents) Boot(b Boot, _ *bool) error {
 	}
 	a.machines[b.Slot] = m
 	a.mu.Unlock()
-	supervise := func(ctx context.Context, c agent.Config) error { return simulated.RunAgent(ctx, m.observed(c)) }
+	supervise := func(ctx context.Context, c agent.Config) error {
+		if b.Shares {
+			c.Parts.Shelf = &a.shelf
+		}
+		return simulated.RunAgent(ctx, m.observed(c))
+	}
 	go func() {
 		err := simulated.Run(ctx, simulated.Machine{UserData: []byte(b.UserData), Dir: b.Dir, Version: "bench", Supervise: supervise})
 		if err != nil {
@@ -151,8 +159,7 @@ func (m *machine) Set(s *desired.State) error {
 		return nil
 	}
 	members := s.Members[peer.Pool]
-	byIndex := func(m *agentv1.Member, index uint32) int { return cmp.Compare(m.Index, index) }
-	at, found := slices.BinarySearchFunc(members, peer.Index, byIndex)
+	at, found := roster.Find(members, peer.Index)
 	if found && members[at].GetMachineId() == peer.ID && members[at].GetReady() {
 		m.heard.CompareAndSwap(0, time.Now().UnixNano())
 	}

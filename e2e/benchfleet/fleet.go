@@ -26,6 +26,8 @@ const (
 	parallel = 16
 	// maxBooting bounds the machines that have no desired state yet. All at once, they would time out waiting for each other's CPU time.
 	maxBooting = 128
+	// maxComplete is the largest fleet in which each agent has its own copy of the membership, and saves it.
+	maxComplete = 3000
 )
 
 const infrastructure = `
@@ -219,7 +221,8 @@ func (f *fleet) boot(ctx context.Context, s slot, userData string) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%d machines do not get a desired state: %w", maxBooting, ctx.Err())
 	}
-	call := f.childOf(s).Go("Agents.Boot", Boot{Slot: s.String(), UserData: userData, Dir: f.machinesDir}, nil, nil)
+	b := Boot{Slot: s.String(), UserData: userData, Dir: f.machinesDir, Shares: f.size > maxComplete}
+	call := f.childOf(s).Go("Agents.Boot", b, nil, nil)
 	go func() {
 		<-call.Done
 		<-f.booting
