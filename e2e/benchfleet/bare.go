@@ -87,7 +87,7 @@ func (*Bare) Collect(_ bool, _ *bool) error {
 func (f *fleet) bare(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	peer, err := startChild(false)
+	peer, err := startChild(0)
 	if err != nil {
 		return err
 	}

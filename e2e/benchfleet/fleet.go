@@ -96,7 +96,8 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 		f.poolSizes = append(f.poolSizes, r.size/s.pools)
 	}
 	for n := 0; n < r.size; n += agentsPerChild {
-		c, err := startChild(true)
+		// Real agents have processors of their own, so these are to delay the server little.
+		c, err := startChild(s.nice, "GOMAXPROCS=1")
 		if err != nil {
 			f.close()
 			return nil, err

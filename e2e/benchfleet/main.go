@@ -34,6 +34,8 @@ type settings struct {
 	pools                  int
 	scenarios              []string
 	limit                  time.Duration
+	// nice is the niceness of the agents.
+	nice int
 	// minute is shorter than one in a trial run. Churn has a round in each.
 	minute time.Duration
 	rounds int
@@ -64,6 +66,7 @@ func parseFlags() (s settings, err error) {
 	flag.IntVar(&s.pools, "pools", 1, "number of pools that share the machines")
 	flag.DurationVar(&s.limit, "limit", 10*time.Minute, "time limit of each scenario")
 	flag.DurationVar(&s.minute, "minute", time.Minute, "length of a minute of idle and churn")
+	flag.IntVar(&s.nice, "nice", 10, "niceness of the agents")
 	flag.IntVar(&s.rounds, "churn", 60, "minutes of churn")
 	sizes := flag.String("sizes", "", "numbers of machines")
 	selected := flag.String("scenarios", "", "scenarios to run (default: all but churn)")

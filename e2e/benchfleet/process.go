@@ -72,18 +72,14 @@ type pipes struct {
 	io.WriteCloser
 }
 
-// startChild starts a child. A modest one takes one thread and a low priority, so that agents delay the server little: real ones
-// have processors of their own.
-func startChild(modest bool) (*child, error) {
+// startChild starts a child with a niceness and further variables in its environment.
+func startChild(nice int, env ...string) (*child, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(self, childArgument)
-	if modest {
-		cmd = exec.Command("nice", "-n", "10", self, childArgument)
-		cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
-	}
+	cmd := exec.Command("nice", "-n", strconv.Itoa(nice), self, childArgument)
+	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
