@@ -26,6 +26,8 @@ type Env struct {
 	DataDir, CacheDir string
 	// Machines yields the member's current records of all machines.
 	Machines func() iter.Seq[*provisionrv1.Machine]
+	// Machine returns one of them by its ID, or nil.
+	Machine func(id string) *provisionrv1.Machine
 	// RepositoryHost reports whether a pool has a package repository on a host.
 	RepositoryHost func(host string) bool
 	// Local is the provider of system containers that was started with the member, or nil.

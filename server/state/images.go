@@ -57,6 +57,10 @@ func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.Imag
 	if i := StoredImage(p, selector); i >= 0 {
 		return p.GetImages()[i]
 	}
+	// Adopted machines have no image, so none is ever stored, and each launch would search the pool.
+	if spec.Traits(s.Provider(selector.GetProvider())).GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED {
+		return nil
+	}
 	var latest *provisionrv1.MachineStatus
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
 		status := m.GetStatus()

@@ -30,7 +30,7 @@ const (
 type Config struct {
 	// Kinds are those that this member can create.
 	Kinds []provider.Kind
-	// Env is given to each provider. Machines, RepositoryHost and Local are filled in.
+	// Env is given to each provider. Machines, Machine, RepositoryHost and Local are filled in.
 	Env   provider.Env
 	Store *state.Store
 	// Conns reaches other members.
@@ -53,6 +53,7 @@ type Providers struct {
 func New(c Config, rpc grpc.ServiceRegistrar) (h *Providers, err error) {
 	h = &Providers{config: c}
 	h.config.Env.Machines = func() iter.Seq[*provisionrv1.Machine] { return c.Store.Read().Machines() }
+	h.config.Env.Machine = func(id string) *provisionrv1.Machine { return c.Store.Read().Machine(id) }
 	h.config.Env.RepositoryHost = h.repositoryHost
 	memberv1.RegisterProviderServiceServer(rpc, remote.NewServer(&h.here))
 	h.Directory, err = remote.NewDirectory(remote.Config{

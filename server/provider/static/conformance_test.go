@@ -28,6 +28,12 @@ func (r *records) all() iter.Seq[*provisionrv1.Machine] {
 	return slices.Values(slices.Collect(maps.Values(r.machines)))
 }
 
+func (r *records) one(id string) *provisionrv1.Machine {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machines[id]
+}
+
 // loop is a provider under a control loop: intent first, then the call.
 type loop struct {
 	*static.Provider
@@ -108,7 +114,7 @@ func TestConformance(t *testing.T) {
 				clusters[cluster] = &records{machines: map[string]*provisionrv1.Machine{}}
 			}
 			r := clusters[cluster]
-			p, err := static.New(static.Config{Name: "metal", Machines: r.all})
+			p, err := static.New(static.Config{Name: "metal", Machines: r.all, Machine: r.one})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -20,6 +20,8 @@ type Config struct {
 	Name string
 	// Machines yields this member's current records of all machines.
 	Machines func() iter.Seq[*provisionrv1.Machine]
+	// Machine returns one of them by its ID, or nil.
+	Machine func(id string) *provisionrv1.Machine
 }
 
 // Provider has the machines that were adopted. It is safe for concurrent use.
@@ -30,13 +32,13 @@ var _ provider.Provider = (*Provider)(nil)
 // Kind creates the providers of the kind static.
 func Kind() provider.Kind {
 	return provider.Kind{Name: "static", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
-		return New(Config{Name: p.GetMetadata().GetName(), Machines: env.Machines})
+		return New(Config{Name: p.GetMetadata().GetName(), Machines: env.Machines, Machine: env.Machine})
 	}}
 }
 
 // New returns a provider.
 func New(c Config) (*Provider, error) {
-	if c.Name == "" || c.Machines == nil {
+	if c.Name == "" || c.Machines == nil || c.Machine == nil {
 		return nil, provider.Errorf(provider.Invalid, "cannot make a static provider: a required field of its configuration is missing")
 	}
 	return &Provider{c}, nil
@@ -91,13 +93,7 @@ func (p *Provider) Launch(_ context.Context, r provider.LaunchRequest) (provider
 	if err := r.Check(userDataLimit); err != nil {
 		return provider.Instance{}, err
 	}
-	for m := range p.config.Machines() {
-		if m.GetMetadata().GetName() != id {
-			continue
-		}
-		if !p.has(m) {
-			break
-		}
+	if m := p.config.Machine(id); p.has(m) {
 		return instance(m), nil
 	}
 	return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s must not be launched: its record is gone or terminating", id)
@@ -119,10 +115,8 @@ func (p *Provider) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*p
 
 // Console implements provider.Provider. It reports that no console is available.
 func (p *Provider) Console(_ context.Context, machineID, _ string) (string, error) {
-	for m := range p.config.Machines() {
-		if m.GetMetadata().GetName() == machineID && p.has(m) {
-			return "this machine was adopted: ask its operator for the console output\n", nil
-		}
+	if p.has(p.config.Machine(machineID)) {
+		return "this machine was adopted: ask its operator for the console output\n", nil
 	}
 	return "", provider.Errorf(provider.NotFound, "no machine %q", machineID)
 }

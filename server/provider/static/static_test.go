@@ -26,7 +26,12 @@ func machine(id, of string, phase provisionrv1.Phase, change func(*provisionrv1.
 
 func newProvider(t *testing.T, machines ...*provisionrv1.Machine) *static.Provider {
 	t.Helper()
-	p, err := static.New(static.Config{Name: "metal", Machines: func() iter.Seq[*provisionrv1.Machine] { return slices.Values(machines) }})
+	r := &records{machines: map[string]*provisionrv1.Machine{}}
+	for _, m := range machines {
+		r.machines[m.GetMetadata().GetName()] = m
+	}
+	all := func() iter.Seq[*provisionrv1.Machine] { return slices.Values(machines) }
+	p, err := static.New(static.Config{Name: "metal", Machines: all, Machine: r.one})
 	if err != nil {
 		t.Fatal(err)
 	}
