@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkDoubts compares the counter that spares a turn the scan of its pool with that scan.
+// checkDoubts compares the counters that spare commands the scan of their pool with that scan.
 func checkDoubts(t *rapid.T, s *state.Snapshot) {
 	for p := range s.Pools() {
 		name, want := p.GetMetadata().GetName(), 0
@@ -23,11 +23,16 @@ func checkDoubts(t *rapid.T, s *state.Snapshot) {
 				want++
 			}
 		}
+		has := false
 		for m := range s.MachinesOf(name) {
 			st := m.GetStatus()
+			has = has || st.GetPhase() != gone
 			if st.GetPhase() != gone && (st.GetPhase() != ready || st.Turn != nil || st.Reboot != nil || st.Hold != nil) {
 				want++
 			}
+		}
+		if s.HasMachines(name) != has {
+			t.Fatalf("pool %s has machines: %t, want %t", name, !has, has)
 		}
 		if got, b := s.InDoubt(name), poolview.Of(s, p).Budget; got != want || got < b.Out || got < b.Repairing {
 			t.Fatalf("pool %s has %d in doubt, want %d and no fewer than in %+v", name, got, want, b)

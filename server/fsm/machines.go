@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -181,12 +180,7 @@ func (a *applier) release(m *provisionrv1.Machine) {
 			a.dropSlot(pool, slot)
 		}
 	}
-	for _, p := range slices.Collect(a.Proofs(id)) {
-		a.Delete(p)
-	}
-	for _, p := range slices.Collect(a.ProofsBy(id)) {
-		a.Delete(p)
-	}
+	a.DeleteProofs(id)
 	if pool != nil {
 		a.removeIfEmpty(pool)
 	}

@@ -113,14 +113,15 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 		Failure: cleanFailure(p.GetFailure()), Holds: p.Holds,
 	}
 	if present != nil {
-		same := proto.CloneOf(proof)
-		same.At, same.DesiredHash = present.GetAt(), present.GetDesiredHash()
-		if proto.Equal(same, present) {
-			proof.At = present.GetAt()
-		}
-		if proto.Equal(proof, present) {
+		// The same outcome keeps its time, also under another desired state.
+		hash := proof.GetDesiredHash()
+		proof.At, proof.DesiredHash = present.GetAt(), present.GetDesiredHash()
+		if !proto.Equal(proof, present) {
+			proof.At = a.now
+		} else if hash == present.GetDesiredHash() {
 			return
 		}
+		proof.DesiredHash = hash
 	}
 	a.Put(proof)
 	if phase := subject.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_READY || phase == provisionrv1.Phase_PHASE_DEGRADED {

@@ -6,7 +6,7 @@ import "strings"
 const maxWrites = 16384
 
 // undiffed are the tables that [Snapshot.Diff] leaves out, because they are written often and few follow them.
-const undiffed = TableProofs | tableNames | tableApplied | tableDoubts
+const undiffed = TableProofs | tableNames | tableApplied | tableTallies | tableObservations | tableVpnGaps
 
 // Write identifies a row that was written or deleted.
 type Write struct {
@@ -44,7 +44,7 @@ func (s *Snapshot) Mark() Mark { return Mark{s.meta.writes, s.meta.proofWrites} 
 // older, newer or of a fork. Diff reports false if it cannot tell, as after a restore.
 func (s *Snapshot) Diff(other Mark) ([]Write, bool) { return between(s.meta.writes, other.last) }
 
-// DiffProofs is [Snapshot.Diff] for proofs. The name of each write is that of a machine whose proofs may differ, and it has no row.
+// DiffProofs is [Snapshot.Diff] for proofs. The name of each write is that of a machine whose proofs may differ.
 func (s *Snapshot) DiffProofs(other Mark) ([]Write, bool) {
 	return between(s.meta.proofWrites, other.lastProof)
 }

@@ -26,11 +26,11 @@ const maxRecord = 64 << 20
 func (s *Snapshot) Save(w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 1<<16)
 	// protodelim has no deterministic mode, so records are framed here in its format.
-	var frame []byte
+	var frame, body []byte
 	var count uint64
 	for r := range s.records() {
-		body, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
-		if err != nil {
+		var err error
+		if body, err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(body[:0], r); err != nil {
 			return fmt.Errorf("cannot encode a snapshot record: %w", err)
 		}
 		if len(body) > maxRecord {
@@ -125,6 +125,8 @@ func load(tx *Tx, r io.Reader) error {
 		if err := loadRow(tx, record); err != nil {
 			return err
 		}
+		// A store whose loading fails is discarded, so nothing needs undoing.
+		tx.store.undo = tx.store.undo[:0]
 	}
 	return tx.rebuildNames()
 }
@@ -136,7 +138,7 @@ func loadRow(tx *Tx, record *raftlogv1.SnapshotRecord) error {
 	case *raftlogv1.SnapshotRecord_SealedKey:
 		tx.PutSealedKey(row.SealedKey)
 	case *raftlogv1.SnapshotRecord_Proof:
-		tx.insert(TableProofs, row.Proof)
+		tx.putProof(row.Proof)
 	case *raftlogv1.SnapshotRecord_Authority:
 		tx.insert(TableAuthorities, row.Authority)
 	case *raftlogv1.SnapshotRecord_JoinToken:
@@ -209,9 +211,11 @@ func (s *Snapshot) records() iter.Seq[*raftlogv1.SnapshotRecord] {
 				return
 			}
 		}
-		for p := range scan[*provisionrv1.Proof](s, TableProofs, idIndex, nil) {
-			if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Proof{Proof: p}}) {
-				return
+		for row := range scan[proofRow](s, TableProofs, idIndex, nil) {
+			for _, p := range row.proofs {
+				if !yield(&raftlogv1.SnapshotRecord{Row: &raftlogv1.SnapshotRecord_Proof{Proof: p}}) {
+					return
+				}
 			}
 		}
 		for _, a := range s.meta.applied {

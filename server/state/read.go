@@ -157,21 +157,6 @@ func (s *Snapshot) LeastRecentlyReleased(network string) *provisionrv1.AddressCl
 	return first[*provisionrv1.AddressClaim](s, TableClaims, "released", key(network))
 }
 
-// Proofs yields the proofs about a machine by assumption, then observer.
-func (s *Snapshot) Proofs(machineID string) iter.Seq[*provisionrv1.Proof] {
-	return scan[*provisionrv1.Proof](s, TableProofs, idIndex, key(machineID))
-}
-
-// Proof returns one proof, or nil.
-func (s *Snapshot) Proof(machineID, assumption, observer string) *provisionrv1.Proof {
-	return get[*provisionrv1.Proof](s, TableProofs, key(machineID, assumption, observer))
-}
-
-// ProofsBy yields the proofs that a machine observed, about itself and others.
-func (s *Snapshot) ProofsBy(observer string) iter.Seq[*provisionrv1.Proof] {
-	return scan[*provisionrv1.Proof](s, TableProofs, "observer", key(observer))
-}
-
 // NameOwner returns the owner of a name in a zone (by the zone's object name), or nil.
 func (s *Snapshot) NameOwner(zone, name string) *NameOwner {
 	if claimed := s.claimedName(zone, name); claimed != nil {
@@ -207,14 +192,4 @@ func Living(m *provisionrv1.Machine) bool {
 		return false
 	}
 	return true
-}
-
-// HasMachines reports whether a pool has a machine that is not gone.
-func (s *Snapshot) HasMachines(pool string) bool {
-	for m := range s.MachinesOf(pool) {
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			return true
-		}
-	}
-	return false
 }

@@ -92,38 +92,3 @@ func (s *Snapshot) VpnAddresses(vpn string) []netip.Addr {
 	}
 	return used
 }
-
-// VpnAllocator allocates a VPN's free addresses in ascending order, except the first and last of the range. It does not see addresses that are
-// released after its creation.
-type VpnAllocator struct {
-	vpn    string
-	prefix netip.Prefix
-	used   map[netip.Addr]bool
-	next   netip.Addr
-}
-
-// VpnAllocator returns an allocator of the addresses that are free now.
-func (s *Snapshot) VpnAllocator(v *provisionrv1.Vpn) (*VpnAllocator, *errs.Error) {
-	prefix, err := VpnRange(v)
-	if err != nil {
-		return nil, err
-	}
-	r := &VpnAllocator{vpn: v.GetMetadata().GetName(), prefix: prefix, used: map[netip.Addr]bool{}, next: prefix.Addr().Next()}
-	for _, address := range s.VpnAddresses(r.vpn) {
-		r.used[address] = true
-	}
-	return r, nil
-}
-
-// Allocate takes the next address. It fails with kind Exhausted if there is none.
-func (r *VpnAllocator) Allocate() (string, *errs.Error) {
-	for r.used[r.next] {
-		r.next = r.next.Next()
-	}
-	if !r.prefix.Contains(r.next) || !r.prefix.Contains(r.next.Next()) {
-		return "", errs.New(errs.Exhausted, "vpn %s (%s) has no free address", r.vpn, r.prefix).
-			WithHint("apply a larger range that contains the current one, or delete peers")
-	}
-	r.used[r.next] = true
-	return r.next.String(), nil
-}

@@ -40,7 +40,9 @@ const (
 
 	tableNames
 	tableApplied
-	tableDoubts
+	tableTallies
+	tableObservations
+	tableVpnGaps
 )
 
 // idIndex is the name of every table's primary index.
@@ -143,11 +145,7 @@ func schema() []tableSchema {
 			"user": index[*provisionrv1.Token](func(t *provisionrv1.Token) []byte { return key(t.GetUser()) }),
 		}),
 		table(TableMembers, index[*provisionrv1.Member](byName[*provisionrv1.Member]), none),
-		table(TableProofs, index[*provisionrv1.Proof](func(p *provisionrv1.Proof) []byte {
-			return key(p.GetMachine(), p.GetAssumption(), p.GetObserver())
-		}), map[string]indexer{
-			"observer": index[*provisionrv1.Proof](func(p *provisionrv1.Proof) []byte { return key(p.GetObserver()) }),
-		}),
+		table(TableProofs, index[proofRow](func(r proofRow) []byte { return key(r.machine) }), none),
 		table(TableCluster, index[*singleton](func(s *singleton) []byte { return key(s.key) }), none),
 		table(TableAuthorities, index[*raftlogv1.Authority](func(a *raftlogv1.Authority) []byte { return key(a.GetId()) }), none),
 		table(TableJoinTokens, index[*raftlogv1.JoinToken](func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), none),
@@ -184,7 +182,9 @@ func schema() []tableSchema {
 			}),
 		}),
 		table(tableNames, index[*NameOwner](func(n *NameOwner) []byte { return key(n.Zone, n.Name) }), nil),
-		table(tableDoubts, index[doubts](func(d doubts) []byte { return key(d.pool) }), none),
+		table(tableTallies, index[tally](func(t tally) []byte { return key(t.pool) }), none),
+		table(tableObservations, index[observation](func(o observation) []byte { return key(o.observer, o.machine) }), none),
+		table(tableVpnGaps, index[vpnAddress](vpnAddress.key), none),
 		table(tableApplied, index[*raftlogv1.AppliedRequest](func(a *raftlogv1.AppliedRequest) []byte { return key(a.GetId()) }), none),
 	}
 }

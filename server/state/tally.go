@@ -2,50 +2,60 @@ package state
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// doubts counts the rows of a pool that [Snapshot.InDoubt] describes. It is derived from every write and never stored.
-type doubts struct {
+// tally counts rows of a pool, so that questions about it take the same time at any size. It is derived from every write and never stored.
+type tally struct {
 	pool string
-	rows int
+	// doubts is what [Snapshot.InDoubt] returns. machines counts those that are not gone.
+	doubts, machines int
 }
 
 // InDoubt counts a pool's free slots, and its machines that are neither gone nor ready and undisturbed. Each slot that is out of
-// service has one of these, so no more than so many are. It takes the same time for a pool of any size.
-func (s *Snapshot) InDoubt(pool string) int {
-	return get[doubts](s, tableDoubts, key(pool)).rows
-}
+// service has one of these, so no more than so many are.
+func (s *Snapshot) InDoubt(pool string) int { return s.tally(pool).doubts }
 
-// doubtedPool returns the pool in whose [Snapshot.InDoubt] a row counts, or "".
-func doubtedPool(row any) string {
+// HasMachines reports whether a pool has a machine that is not gone.
+func (s *Snapshot) HasMachines(pool string) bool { return s.tally(pool).machines > 0 }
+
+func (s *Snapshot) tally(pool string) tally { return get[tally](s, tableTallies, key(pool)) }
+
+// shareOf returns what a row adds to the tally of its pool, or the zero value.
+func shareOf(row any) (share tally) {
 	switch row := row.(type) {
 	case *provisionrv1.Slot:
 		if row.GetHolder() == "" {
-			return row.GetPool()
+			share = tally{pool: row.GetPool(), doubts: 1}
 		}
 	case *provisionrv1.Machine:
 		status := row.GetStatus()
-		disturbed := status.GetTurn() != nil || status.GetReboot() != nil || status.GetHold() != nil
-		if phase := status.GetPhase(); disturbed || phase != provisionrv1.Phase_PHASE_READY && phase != provisionrv1.Phase_PHASE_GONE {
-			return row.GetSpec().GetPool()
+		if status.GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			share.machines = 1
 		}
+		disturbed := status.GetTurn() != nil || status.GetReboot() != nil || status.GetHold() != nil
+		if disturbed || share.machines == 1 && status.GetPhase() != provisionrv1.Phase_PHASE_READY {
+			share.doubts = 1
+		}
+		share.pool = row.GetSpec().GetPool()
 	}
-	return ""
+	return share
 }
 
-// countDoubts keeps [Snapshot.InDoubt] true when a row is replaced. Either may be nil.
-func (tx *Tx) countDoubts(before, after any) {
-	if was, is := doubtedPool(before), doubtedPool(after); was != is {
-		tx.addDoubts(was, -1)
-		tx.addDoubts(is, 1)
+// recount keeps the tallies true when a row is replaced. Either may be nil.
+func (tx *Tx) recount(before, after any) {
+	if was, is := shareOf(before), shareOf(after); was != is {
+		tx.addShare(was, -1)
+		tx.addShare(is, 1)
 	}
 }
 
-func (tx *Tx) addDoubts(pool string, n int) {
-	if pool == "" {
+func (tx *Tx) addShare(share tally, sign int) {
+	if share.doubts+share.machines == 0 {
 		return
 	}
+	sum := tx.tally(share.pool)
+	sum = tally{share.pool, sum.doubts + sign*share.doubts, sum.machines + sign*share.machines}
 	var row any
-	if n += tx.InDoubt(pool); n != 0 {
-		row = doubts{pool, n}
+	if sum.doubts+sum.machines > 0 {
+		row = sum
 	}
-	tx.write(tableDoubts, string(key(pool)), row)
+	tx.write(tableTallies, string(key(share.pool)), row)
 }

@@ -144,12 +144,10 @@ func (tx *Tx) write(t Table, id string, row any) {
 	if t&undiffed == 0 {
 		tx.meta.writes = tx.meta.writes.with(Write{t, id})
 	} else if t == TableProofs {
-		machine, _, _ := strings.Cut(id, "\x00")
-		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{t, machine})
+		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{t, id})
 	}
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
-	tx.countDoubts(before, row)
 	for _, i := range indexes[1:] {
 		was, is := i.secondaryKey(before, id), i.secondaryKey(row, id)
 		if was != "" && was != is {
@@ -159,6 +157,8 @@ func (tx *Tx) write(t Table, id string, row any) {
 			tx.set(i.tree, is, row)
 		}
 	}
+	tx.recount(before, row)
+	tx.markGaps(before, row)
 }
 
 // secondaryKey ends with the primary key, which makes it unique. It is "" for a row that the index leaves out.

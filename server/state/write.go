@@ -12,6 +12,10 @@ import (
 // Put inserts or replaces a row, which the caller must not modify afterwards. A zone must include its records; check their names with
 // [Tx.ClaimName] first. Events, applied requests, names, the cluster and its key have methods of their own.
 func (tx *Tx) Put(row any) {
+	if p, ok := row.(*provisionrv1.Proof); ok {
+		tx.putProof(p)
+		return
+	}
 	t, ok := tableOf(row)
 	if !ok {
 		tx.err = fmt.Errorf("no table holds rows of type %T", row)
@@ -37,6 +41,10 @@ func (tx *Tx) Put(row any) {
 
 // Delete removes a row that a read of this transaction returned.
 func (tx *Tx) Delete(row any) {
+	if p, ok := row.(*provisionrv1.Proof); ok {
+		tx.deleteProof(p)
+		return
+	}
 	t, ok := tableOf(row)
 	if !ok {
 		tx.err = fmt.Errorf("no table holds rows of type %T", row)
@@ -76,8 +84,6 @@ func tableOf(row any) (Table, bool) {
 		return TableTokens, true
 	case *provisionrv1.Member:
 		return TableMembers, true
-	case *provisionrv1.Proof:
-		return TableProofs, true
 	case *raftlogv1.Authority:
 		return TableAuthorities, true
 	case *raftlogv1.JoinToken:

@@ -1,0 +1,91 @@
+package state
+
+import (
+	"net/netip"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// vpnAddress is an address of a VPN. The table tableVpnGaps holds the free ones that follow one in use, so that finding the next free
+// address takes no pass over the machines. It is derived from every write and never stored.
+type vpnAddress struct {
+	vpn  string
+	addr netip.Addr
+}
+
+func (a vpnAddress) key() []byte {
+	b := a.addr.As16()
+	return append(key(a.vpn), b[:]...)
+}
+
+func (a vpnAddress) next() vpnAddress { return vpnAddress{a.vpn, a.addr.Next()} }
+
+// vpnAddressOf returns the address that a row uses, or one that is not valid.
+func vpnAddressOf(row any) (a vpnAddress) {
+	var text string
+	switch row := row.(type) {
+	case *provisionrv1.Machine:
+		a.vpn, text = row.GetStatus().GetVpn(), row.GetStatus().GetVpnAddress()
+	case *provisionrv1.VpnPeer:
+		a.vpn, text = row.GetSpec().GetVpn(), row.GetAddress()
+	}
+	if text != "" {
+		a.addr, _ = netip.ParseAddr(text)
+	}
+	return a
+}
+
+func (s *Snapshot) inUse(a vpnAddress) bool {
+	k := a.key()
+	return a.addr.IsValid() && (first[any](s, TableMachines, "vpn", k) != nil || first[any](s, TableVpnPeers, "vpn", k) != nil)
+}
+
+// markGaps keeps tableVpnGaps true once a row has been replaced. Either may be nil.
+func (tx *Tx) markGaps(before, after any) {
+	was, is := vpnAddressOf(before), vpnAddressOf(after)
+	if was == is {
+		return
+	}
+	for _, a := range []vpnAddress{was, was.next(), is, is.next()} {
+		switch {
+		case !a.addr.IsValid():
+		case !tx.inUse(a) && tx.inUse(vpnAddress{a.vpn, a.addr.Prev()}):
+			tx.insert(tableVpnGaps, a)
+		default:
+			tx.remove(tableVpnGaps, a)
+		}
+	}
+}
+
+// VpnAllocator allocates a VPN's free addresses in ascending order, except the first and last of the range. It does not see addresses that
+// are taken or released after its creation.
+type VpnAllocator struct {
+	state  Snapshot
+	prefix netip.Prefix
+	next   vpnAddress
+}
+
+// VpnAllocator returns an allocator of the addresses that are free now.
+func (s *Snapshot) VpnAllocator(v *provisionrv1.Vpn) (*VpnAllocator, *errs.Error) {
+	prefix, err := VpnRange(v)
+	if err != nil {
+		return nil, err
+	}
+	return &VpnAllocator{s.clone(), prefix, vpnAddress{v.GetMetadata().GetName(), prefix.Addr().Next()}}, nil
+}
+
+// Allocate takes the next address. It fails with kind Exhausted if there is none.
+func (r *VpnAllocator) Allocate() (string, *errs.Error) {
+	free := r.next
+	if r.state.inUse(free) {
+		free = vpnAddress{}
+		r.state.tree(tableVpnGaps, idIndex).AscendGreaterOrEqual(entry{key: string(r.next.key())}, takeOne(&free, string(key(r.next.vpn))))
+	}
+	if !r.prefix.Contains(free.addr) || !r.prefix.Contains(free.addr.Next()) {
+		return "", errs.New(errs.Exhausted, "vpn %s (%s) has no free address", r.next.vpn, r.prefix).
+			WithHint("apply a larger range that contains the current one, or delete peers")
+	}
+	r.next = free.next()
+	return free.addr.String(), nil
+}
