@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,12 +12,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // check reads everything that Raft will need. Raft would panic on an unreadable entry, and silently fall back to an older snapshot.
-func (s *storage) check(dir string) error {
-	snapshot, err := s.checkSnapshot(filepath.Join(dir, "snapshots"))
+// So restore gets the newest snapshot here, if there is one, and Raft restores none.
+func (s *storage) check(dir string, restore func(io.Reader) error) error {
+	snapshot, err := s.restoreNewest(filepath.Join(dir, "snapshots"), restore)
 	if err != nil {
 		return err
 	}
@@ -48,8 +49,8 @@ func (s *storage) check(dir string) error {
 	})
 }
 
-// checkSnapshot reads the newest snapshot whole and returns its metadata, which is zero if there is none.
-func (s *storage) checkSnapshot(dir string) (newest raft.SnapshotMeta, err error) {
+// restoreNewest passes the newest snapshot to restore and returns its metadata, which is zero if there is none.
+func (s *storage) restoreNewest(dir string, restore func(io.Reader) error) (newest raft.SnapshotMeta, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return newest, diskError("read the snapshots", err)
@@ -81,10 +82,11 @@ func (s *storage) checkSnapshot(dir string) (newest raft.SnapshotMeta, err error
 		return newest, badSnapshot(path, err)
 	}
 	defer contents.Close()
-	if _, _, err := state.Verify(contents); err != nil {
+	// A snapshot of a higher feature level is not damaged.
+	if err = restore(contents); err != nil && !errs.Is(err, errs.Unsupported) {
 		return newest, badSnapshot(path, err)
 	}
-	return newest, nil
+	return newest, err
 }
 
 func badSnapshot(path string, err error) *errs.Error {

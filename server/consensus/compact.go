@@ -13,7 +13,7 @@ const (
 )
 
 // snapshotEarly takes the snapshots that Raft, which only counts entries, would take too late: the one that lets the log use its
-// journal, and one for every Config.SnapshotBytes or Config.SnapshotCommands. It runs until the node closes.
+// journal, and one for every Config.SnapshotBytes or Config.SnapshotRows. It runs until the node closes.
 func (n *Node) snapshotEarly() {
 	previous := n.config.Store.Read().Version().GetIndex()
 	for err := error(nil); ; {
@@ -32,7 +32,7 @@ func (n *Node) snapshotEarly() {
 			n.appliedBytes.Store(0)
 			// The entries since the previous time stay for followers that lag.
 			err, previous = n.snapshot(min(index-previous, n.config.SnapshotThreshold)), index
-		case n.Commands() >= n.commandsSaved.Load()+n.config.SnapshotCommands,
+		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows,
 			!n.storage.logs.usesJournal() && s.FeatureLevel() >= journalLevel && index >= journalAfter:
 			err = n.snapshot(n.config.SnapshotThreshold)
 		}

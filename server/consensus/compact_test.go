@@ -36,9 +36,9 @@ func TestLogIsCompactedBySize(t *testing.T) {
 	c.eventually("the state is back", func() bool { return s.size("p0") == size })
 }
 
-func TestSnapshotsFollowCommands(t *testing.T) {
+func TestSnapshotsFollowTheRowsWritten(t *testing.T) {
 	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork(), tune: func(c *consensus.Config) {
-		c.SnapshotCommands, c.SnapshotInterval = 100, time.Second
+		c.SnapshotRows, c.SnapshotInterval = 100, time.Second
 	}}
 	c.run(1)
 	s := c.servers[0]

@@ -54,8 +54,8 @@ type Config struct {
 	SnapshotThreshold uint64
 	// SnapshotBytes is the same threshold for the size of the entries. Default: 128 MiB.
 	SnapshotBytes uint64
-	// SnapshotCommands is after how many commands a snapshot is taken, which bounds what a restart replays. Default: 32768.
-	SnapshotCommands uint64
+	// SnapshotRows is after how many writes of a row a snapshot is taken, which bounds the work of a restart. Default: 131072.
+	SnapshotRows uint64
 	// SnapshotInterval is how often the threshold is checked. Default: 60s.
 	SnapshotInterval time.Duration
 	// MinFree is how many bytes of the disk are kept free: below it writes are refused. Default: 16 MiB.
@@ -83,7 +83,7 @@ func (c *Config) check() error {
 	setDefault(&c.CommitInterval, commitTimeout)
 	setDefault(&c.SnapshotThreshold, 8192)
 	setDefault(&c.SnapshotBytes, 128<<20)
-	setDefault(&c.SnapshotCommands, 32768)
+	setDefault(&c.SnapshotRows, 1<<17)
 	setDefault(&c.SnapshotInterval, time.Minute)
 	setDefault(&c.MinFree, minFree)
 	return nil

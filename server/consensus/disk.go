@@ -27,40 +27,26 @@ type Disk struct {
 // OpenDisk replays the newest snapshot and the whole log of a data directory, which it creates if needed. That includes entries that may
 // never have been committed.
 func OpenDisk(dir string, logger *slog.Logger) (*Disk, error) {
-	storage, err := openStorage(dir, minFree, newLogger(logger, "storage"))
+	store := state.New()
+	machine := fsm.New(store, fsm.Level, logger)
+	storage, err := openStorage(dir, minFree, newLogger(logger, "storage"), machine.Restore)
 	if err != nil {
 		return nil, err
 	}
-	d := &Disk{dir: dir, storage: storage, store: state.New()}
-	if err := d.read(logger); err != nil {
+	d := &Disk{dir: dir, storage: storage, store: store}
+	if err := d.replay(machine); err != nil {
 		return nil, errors.Join(err, storage.Close())
 	}
 	return d, nil
 }
 
-func (d *Disk) read(logger *slog.Logger) error {
-	machine := fsm.New(d.store, fsm.Level, logger)
-	snapshots, err := d.storage.snapshots.List()
-	if err != nil {
-		return diskError("read the snapshots", err)
-	}
-	begin := uint64(1)
-	if len(snapshots) > 0 {
-		meta, contents, err := d.storage.snapshots.Open(snapshots[0].ID)
-		if err != nil {
-			return diskError("read the snapshots", err)
-		}
-		defer contents.Close()
-		if err := machine.Restore(contents); err != nil {
-			return err
-		}
-		begin = meta.Index + 1
-	}
+// replay applies the entries that follow the snapshot.
+func (d *Disk) replay(machine *fsm.FSM) error {
 	last, err := d.storage.logs.LastIndex()
 	if err != nil {
 		return damaged("read the Raft log", d.dir, err)
 	}
-	for index := begin; index <= last; index++ {
+	for index := d.storage.base.index + 1; index <= last; index++ {
 		var entry raft.Log
 		if err := d.storage.logs.GetLog(index, &entry); err != nil {
 			return damaged("read the Raft log", d.dir, err)

@@ -12,7 +12,7 @@ import (
 )
 
 func TestGuardRefusesOnAFullDisk(t *testing.T) {
-	s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"))
+	s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestGuardRefusesOnAFullDisk(t *testing.T) {
 
 func TestAppendAfterTruncationOutlastsADiskFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"))
+		s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"), nil)
 		must(t, err)
 		defer s.Close()
 		must(t, s.logs.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}))

@@ -168,7 +168,7 @@ func TestLogOfACrashedReleaseOpensWhole(t *testing.T) {
 	must(t, err)
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, files))
-	s, err := openStorage(dir, 0, hclog.NewNullLogger())
+	s, err := openStorage(dir, 0, hclog.NewNullLogger(), nil)
 	must(t, err)
 	defer s.Close()
 	want := map[uint64]*raft.Log{}

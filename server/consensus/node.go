@@ -34,8 +34,8 @@ type Node struct {
 	snapshotting *semaphore.Weighted
 	// appliedBytes is the size of the entries applied since the log was last compacted by size.
 	appliedBytes atomic.Uint64
-	// commandsSaved is what Commands returned at the last snapshot.
-	commandsSaved atomic.Uint64
+	// rowsSaved is how many rows the state had written at the last snapshot.
+	rowsSaved atomic.Uint64
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
@@ -63,12 +63,16 @@ func Open(c Config) (*Node, error) {
 	}
 	n := &Node{config: c, snapshotting: semaphore.NewWeighted(1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	storage, err := openStorage(c.DataDir, c.MinFree, newLogger(c.Logger, "storage"))
+	storage, err := openStorage(c.DataDir, c.MinFree, newLogger(c.Logger, "storage"), c.FSM.Restore)
 	if err != nil {
 		n.cancel()
 		return nil, err
 	}
 	n.storage, storage.logs.closing = storage, n.ctx.Done()
+	if restored := c.Store.Read(); storage.base.index > 0 {
+		storage.logs.snapshotLevel.Store(restored.FeatureLevel())
+		n.rowsSaved.Store(restored.RowsWritten())
+	}
 	if err := n.start(); err != nil {
 		n.cancel()
 		return nil, errors.Join(err, storage.Close())
@@ -98,6 +102,7 @@ func (n *Node) start() error {
 	conf.CommitTimeout = min(c.CommitInterval, c.HeartbeatTimeout/4)
 	conf.SnapshotThreshold, conf.TrailingLogs, conf.SnapshotInterval = c.SnapshotThreshold, c.SnapshotThreshold, c.SnapshotInterval
 	conf.BatchApplyCh = true
+	conf.NoSnapshotRestoreOnStart = true // openStorage has restored it.
 	conf.NotifyCh = notify
 	conf.Logger = newLogger(c.Logger, "raft")
 	conf.NoLegacyTelemetry = true

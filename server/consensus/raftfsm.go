@@ -39,20 +39,20 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if !f.snapshotting.TryAcquire(1) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}
-	f.commandsSaved.Store(f.commands.Load())
+	f.rowsSaved.Store(s.RowsWritten())
 	return stored{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	f.restores.Add(1)
-	f.commandsSaved.Store(f.commands.Load())
 	if err := f.config.FSM.Restore(r); err != nil {
 		return err
 	}
 	s, err := f.config.FSM.Snapshot()
 	if err == nil {
 		f.storage.logs.snapshotLevel.Store(s.FeatureLevel())
+		f.rowsSaved.Store(s.RowsWritten())
 	}
 	return err
 }

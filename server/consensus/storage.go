@@ -59,8 +59,8 @@ func (s *storage) empty() bool {
 	return err == nil && !exists
 }
 
-// openStorage opens and checks the data directory.
-func openStorage(dir string, minFree int64, log hclog.Logger) (_ *storage, err error) {
+// openStorage opens and checks the data directory, and passes its newest snapshot to restore.
+func openStorage(dir string, minFree int64, log hclog.Logger, restore func(io.Reader) error) (_ *storage, err error) {
 	s := &storage{}
 	defer func() {
 		if err != nil {
@@ -97,7 +97,7 @@ func openStorage(dir string, minFree int64, log hclog.Logger) (_ *storage, err e
 	if s.snapshots, err = raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, log); err != nil {
 		return nil, diskError("open the snapshots", err)
 	}
-	return s, s.check(dir)
+	return s, s.check(dir, restore)
 }
 
 // openBolt opens a bolt file.

@@ -31,6 +31,9 @@ func (s *Snapshot) Version() *provisionrv1.Version {
 // MachineCount returns how many machine records there are, gone ones included.
 func (s *Snapshot) MachineCount() int { return s.meta.machines }
 
+// RowsWritten counts the writes of rows since this store was made or restored. It measures work, and differs between servers.
+func (s *Snapshot) RowsWritten() uint64 { return s.meta.rowsWritten }
+
 // Cluster returns the cluster record, or nil before InitCluster.
 func (s *Snapshot) Cluster() *provisionrv1.Cluster {
 	one := get[*singleton](s, TableCluster, key("cluster"))

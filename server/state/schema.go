@@ -57,11 +57,12 @@ type NameOwner struct {
 	Owner string
 }
 
-// meta holds the version, a counter, the recent writes and the history, which commit and abort with the tables.
+// meta holds the version, counters, the recent writes and the history, which commit and abort with the tables.
 type meta struct {
 	version             *provisionrv1.Version
 	machines            int
 	writes, proofWrites *writes
+	rowsWritten         uint64
 	history
 }
 

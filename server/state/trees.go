@@ -146,6 +146,7 @@ func (tx *Tx) write(t Table, id string, row any) {
 	} else if t == TableProofs {
 		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{t, id})
 	}
+	tx.meta.rowsWritten++
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
 	for _, i := range indexes[1:] {
