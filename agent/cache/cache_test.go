@@ -17,7 +17,7 @@ import (
 
 type blob struct{ hash, body []byte }
 
-func encode(t *testing.T, m proto.Message) blob {
+func encode(t testing.TB, m proto.Message) blob {
 	t.Helper()
 	body, err := proto.Marshal(m)
 	if err != nil {
@@ -28,9 +28,9 @@ func encode(t *testing.T, m proto.Message) blob {
 }
 
 // state returns a desired state whose pool has a variable of that value, with its components.
-func state(t *testing.T, value string) (*agentv1.Desired, []blob) {
+func state(t testing.TB, value string) (*agentv1.Desired, []blob) {
 	t.Helper()
-	machine := encode(t, &agentv1.MachineComponent{MachineId: "m-a", Name: "p-1", Fqdn: "p-1.d", Domain: "d", Pool: "p"})
+	machine := encode(t, &agentv1.MachineComponent{MachineId: "m-a", Name: "p-1", Fqdn: "p-1.d", Domain: "d", Pool: "p", Zones: []string{"d", "10.in-addr.arpa"}})
 	pool := encode(t, &agentv1.PoolComponent{Name: "p", Variables: map[string]string{"v": value}})
 	sum := sha256.Sum256([]byte(value))
 	return &agentv1.Desired{Hash: sum[:], PoolGeneration: 3, Components: []*agentv1.ComponentRef{
@@ -38,7 +38,7 @@ func state(t *testing.T, value string) (*agentv1.Desired, []blob) {
 	}}, []blob{machine, pool}
 }
 
-func open(t *testing.T, dir string) *cache.Cache {
+func open(t testing.TB, dir string) *cache.Cache {
 	t.Helper()
 	c, err := cache.Open(dir, acceptAll)
 	if err != nil {
@@ -52,7 +52,7 @@ func open(t *testing.T, dir string) *cache.Cache {
 	return c
 }
 
-func fill(t *testing.T, c *cache.Cache, value string) *agentv1.Desired {
+func fill(t testing.TB, c *cache.Cache, value string) *agentv1.Desired {
 	t.Helper()
 	d, blobs := state(t, value)
 	for _, b := range blobs {

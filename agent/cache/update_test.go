@@ -2,6 +2,7 @@ package cache_test
 
 import (
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/cache"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/stub"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -22,7 +24,7 @@ func put(address string) *agentv1.Update {
 	return &agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: after.Digest, Changes: changes}}}
 }
 
-func update(t *testing.T, c *cache.Cache, u *agentv1.Update) *desired.State {
+func update(t testing.TB, c *cache.Cache, u *agentv1.Update) *desired.State {
 	t.Helper()
 	s, err := c.Update(u)
 	if err != nil {
@@ -104,4 +106,43 @@ func TestSharedCachesHaveOneCopy(t *testing.T) {
 	if members[0] != members[1] {
 		t.Error("each has its own member")
 	}
+}
+
+// BenchmarkPeersChange measures what an agent does when one of 10,000 members gets another address, apart from saving that later.
+func BenchmarkPeersChange(b *testing.B) {
+	members := make([]*agentv1.Member, 10_000)
+	at := func(i, net int) *agentv1.Member {
+		name := fmt.Sprint("p-", i+1)
+		return &agentv1.Member{Name: name, Fqdn: name + ".d", Index: uint32(i + 1), Address: fmt.Sprintf("10.%d.%d.%d", net, i/256, i%256), Ready: true}
+	}
+	for i := range members {
+		members[i] = at(i, 0)
+	}
+	r := &roster.Roster{Pool: "p"}
+	change := func(put ...*agentv1.Member) *agentv1.Update {
+		changes := &agentv1.MemberChanges{Put: put}
+		r, _ = r.With(changes)
+		body, _ := proto.Marshal(changes)
+		return &agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: r.Digest, Changes: body}}}
+	}
+	c := open(b, b.TempDir())
+	fill(b, c, "one")
+	names, _ := stub.New(stub.Config{Logger: slog.New(slog.DiscardHandler)})
+	apply := func(u *agentv1.Update) {
+		if err := names.Set(update(b, c, u)); err != nil {
+			b.Fatal(err)
+		}
+	}
+	apply(change(members...))
+	for i := 0; b.Loop(); i++ {
+		b.StopTimer()
+		u := change(at(i%len(members), 1+i/len(members))) // A state that comes again would be found on the shelf.
+		b.StartTimer()
+		apply(u)
+	}
+	ms, verdict := b.Elapsed().Seconds()*1000/float64(b.N), "ok"
+	if ms > 1 {
+		verdict = "short"
+	}
+	fmt.Printf("RESULT agent_peer_change %.2f ms goal 1 %s\n", ms, verdict)
 }

@@ -2,6 +2,9 @@ package desired
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -104,15 +107,16 @@ func newState(d *agentv1.Desired, rosters map[string]*roster.Roster) *State {
 		Hash: d.Hash, PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold,
 		Members: make(map[string][]*agentv1.Member, len(rosters)), desired: d, rosters: rosters,
 	}
-	for pool, r := range rosters {
-		s.Members[pool] = r.Members
+	var revision []byte
+	for _, pool := range slices.Sorted(maps.Keys(rosters)) {
+		s.Members[pool], revision = rosters[pool].Members, binary.BigEndian.AppendUint64(revision, rosters[pool].Digest)
 	}
-	revision, line := sha256.New(), []byte(nil)
 	for _, ref := range d.Components {
-		line = append(append(append(line[:0], ref.Name...), 0), ref.Hash...)
-		revision.Write(line)
+		if _, ofMembers := roster.PoolOf(ref.Name); !ofMembers {
+			revision = append(revision, ref.Hash...)
+		}
 	}
-	s.Revision = revision.Sum(nil)
+	s.Revision = revision
 	return s
 }
 
