@@ -14,10 +14,10 @@ import (
 const (
 	// restFactor is the minimum ratio of rest to work. It limits a flood of changes to a sixth of a processor.
 	restFactor = 5
-	// A change of members goes to every machine that knows the pool. After a burst, such messages leave at one per namesEvery, and
-	// carry all that has changed meanwhile: with 10,000 agents, three rounds are sent at once, and then one in 5 s.
+	// A change of members goes to every machine that knows the pool. After namesBurst such rounds, messages leave at one per namesEvery
+	// and carry all that has changed meanwhile: with 10,000 agents, once in 5 s.
 	namesEvery = 500 * time.Microsecond
-	namesBurst = 30000
+	namesBurst = 4
 )
 
 // push sends each session its newest desired state until ctx ends. Changes are batched, but new sessions are served immediately.
@@ -93,7 +93,7 @@ func (p *pusher) serveChanged(now time.Time) int {
 	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); everyone {
-		if full := now.Add(-namesBurst * namesEvery); p.paid.Before(full) {
+		if full := now.Add(-namesBurst * time.Duration(len(sessions)) * namesEvery); p.paid.Before(full) {
 			p.paid = full
 		}
 		p.paid = p.paid.Add(time.Duration(sent) * namesEvery)
