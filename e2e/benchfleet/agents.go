@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -15,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/simulated"
 	"github.com/provisionr/provisionr/agent/watch"
 	"github.com/provisionr/provisionr/internal/roster"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Agents runs the machines of one child, by slot.
@@ -175,6 +178,9 @@ func (m *machine) Run(ctx context.Context) error {
 // observed returns the configuration of an agent that is counted and can be made to drift.
 func (m *machine) observed(c agent.Config) agent.Config {
 	c.Parts.Dialer, c.Parts.Stub = m.dial, m
+	// The facts never change, and collecting them at every run would be a quarter of an idle agent's cost.
+	facts := c.Parts.Facts(c.Host)
+	c.Parts.Facts = func(*host.Host) *agentv1.Facts { return proto.CloneOf(facts) }
 	resources := c.Parts.Resources
 	c.Parts.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
 		m.states.Add(1)

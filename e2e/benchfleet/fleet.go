@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/client"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -22,6 +23,8 @@ const (
 	fileSize    = 2048
 	// agentsPerChild keeps a child's descriptors and pauses for garbage collection small.
 	agentsPerChild = 1000
+	// agentsMemoryPercent leaves room for three servers and the machines' files.
+	agentsMemoryPercent = 55
 	// parallel bounds the adoptions, scrapes and handshakes that are in flight.
 	parallel = 16
 	// maxBooting bounds the machines that have no desired state yet. All at once, they would time out waiting for each other's CPU time.
@@ -95,16 +98,30 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 	for range s.pools {
 		f.poolSizes = append(f.poolSizes, r.size/s.pools)
 	}
-	for n := 0; n < r.size; n += agentsPerChild {
-		// Real agents have processors of their own, so these are to delay the server little.
-		c, err := startChild(s.nice, "GOMAXPROCS=1")
+	if err := f.startChildren(); err != nil {
+		f.close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// startChildren starts the processes of the agents. Real agents have processors of their own, so these are to delay the server little:
+// each process has one thread, and collects garbage seldom while all together stay within their share of the host's memory.
+func (f *fleet) startChildren() error {
+	var host unix.Sysinfo_t
+	if err := unix.Sysinfo(&host); err != nil {
+		return err
+	}
+	count := max(2, (f.size+agentsPerChild-1)/agentsPerChild)
+	limit := uint64(host.Totalram) * uint64(host.Unit) * agentsMemoryPercent / 100 / uint64(count)
+	for range count {
+		c, err := startChild(f.nice, "GOMAXPROCS=1", "GOGC=200", fmt.Sprint("GOMEMLIMIT=", limit))
 		if err != nil {
-			f.close()
-			return nil, err
+			return err
 		}
 		f.children = append(f.children, c)
 	}
-	return f, nil
+	return nil
 }
 
 func (f *fleet) newServer(number int) (s *server, err error) {
