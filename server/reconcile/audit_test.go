@@ -23,7 +23,7 @@ import (
 func TestPlansEqualWholePlans(t *testing.T) {
 	seeds := uint64(60)
 	if testing.Short() {
-		seeds = 3
+		seeds = 4
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -104,6 +104,18 @@ func TestChangeOfOnePoolPlansNoOther(t *testing.T) {
 	})
 }
 
+func TestRolloutPlansOnlyTheMachinesThatItWaitsFor(t *testing.T) {
+	inMeteredWorld(t, func(w *world, measure func(func()) cost) {
+		measure(func() {
+			w.Break(func(slot string) bool { return slot == "web-25" })
+			w.Pool("web", 25)
+		})
+		if got := measure(func() { w.Pool("db", 4) }); got.pools["web"] != 0 || w.Read().LastProven("web", 0).GetGeneration() != 1 {
+			t.Errorf("machines were planned in %v, want none of web while it waits for one to boot", got.pools)
+		}
+	})
+}
+
 func TestSilentMachinePlansOnlyItselfAndItsPeers(t *testing.T) {
 	inMeteredWorld(t, func(w *world, measure func(func()) cost) {
 		got := measure(func() { w.Break(func(slot string) bool { return slot == "web-7" }) })

@@ -19,11 +19,6 @@ const (
 	maxBegins = 64
 	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
 	maxInFlight = 256
-	// restBetweenPlans is the minimum pause between plans, which batches changes. Slow plans pause longer.
-	restBetweenPlans = 10 * time.Millisecond
-	// restPerPlan is how many times its own duration the loop rests after a plan, up to longRest, which bounds its share of a core.
-	restPerPlan = 20
-	longRest    = 2 * time.Second
 	// repeatEventAfter is how long a repeated event is suppressed.
 	repeatEventAfter = 10 * time.Minute
 	// maxSuppressed bounds the set of suppressed events. A full set is cleared, so its events are recorded once more.
@@ -49,6 +44,7 @@ type term struct {
 	retries  map[string]retry
 	recorded map[string]time.Time
 	census   census
+	throttle throttle
 	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
 	sessionsChanged <-chan struct{}
 	// demands are those of the last plan, by provider.
@@ -102,7 +98,7 @@ func (t *term) run(ctx context.Context) error {
 		t.pendingEvents = nil
 		t.queue = newQueue(snapshot, start)
 		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
-		settled, ok := t.pause(ctx, timer, t.restAfter(time.Since(start)), wake)
+		settled, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
 		if !ok {
 			return ctx.Err()
 		}
@@ -162,15 +158,6 @@ func isClosed(signal <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// restAfter returns the pause after a plan that took so long. It is shorter if actions wait that only the next plan can start.
-func (t *term) restAfter(took time.Duration) time.Duration {
-	least := max(restBetweenPlans, 2*took)
-	if t.queue.needsPlan {
-		return least
-	}
-	return max(least, min(restPerPlan*took, longRest))
 }
 
 // pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not

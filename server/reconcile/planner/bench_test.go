@@ -35,8 +35,8 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkTracker plans a pool of 10,000 after a write that may have changed any desired hash: to one machine, the same while a
-// rollout waits for it, and to the pool.
+// BenchmarkTracker plans a pool of 10,000 after a write that may have changed any desired hash: to one machine, the same while it
+// alone keeps a rollout from ending, and to the pool.
 func BenchmarkTracker(b *testing.B) {
 	for _, name := range []string{"machine", "rollout", "pool"} {
 		b.Run(name, func(b *testing.B) {

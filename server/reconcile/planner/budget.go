@@ -31,13 +31,15 @@ type budget struct {
 	// slots holds every index that has a slot or a machine, and ordered the same by index.
 	slots   map[uint32]*slot
 	ordered []*slot
+	// members counts the slots on record that are members.
+	members int
 	// holders and heirs index the machines by id, and peers counts the live holders.
 	holders map[string]*provisionrv1.Machine
 	heirs   map[string]bool
 	peers   int
 	// stale are the slots to be planned, and unsettled those that are not [planner.calm].
 	stale, unsettled []*slot
-	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a rollout.
+	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a first wave.
 	needsAll bool
 	// active is set if the pool must be planned even if no slot is stale.
 	active bool
@@ -90,7 +92,10 @@ func newBudget(s *state.Snapshot, name string) *budget {
 		return b.slots[index]
 	}
 	for row := range s.SlotsOf(name) {
-		at(row.GetIndex()).row = row
+		slot := at(row.GetIndex())
+		if slot.row = row; slot.member {
+			b.members++
+		}
 	}
 	for m := range s.MachinesOf(name) {
 		slot := at(m.GetSpec().GetIndex())

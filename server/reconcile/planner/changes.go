@@ -93,7 +93,7 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 func (b *budget) rolloutInput(p *planner) change.Pool {
 	c := b.rollout
 	c.Leaving, c.Health = b.leaving, p.Health[c.Name]
-	c.Done = c.Done || !p.hasTurns
+	c.Done = c.Done || !p.hasTurns || !b.needsAll // Some of the slots cannot show that a rollout has ended.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
 	c.Slots = slices.Grow(c.Slots[:0], len(b.considered))
 	for _, s := range b.considered {

@@ -38,9 +38,14 @@ func (p *planner) looksAround(b *budget, s *slot) bool {
 	return true
 }
 
-// underWay reports whether a pool's rollout may wait for machines that have nothing to do.
+// underWay reports whether a pool's rollout may wait for machines that have nothing to do, other than to end: see [budget.mayEnd].
 func underWay(r change.Pool) bool {
-	return !r.Done || r.Settled != r.Generation || r.Members != r.Size || r.Halted != "" || r.Policy.GetMembersAtOnce() > 0
+	return r.Settled != r.Generation || r.Members != r.Size || r.Halted != "" || r.Policy.GetMembersAtOnce() > 0
+}
+
+// mayEnd reports whether a rollout may be done, which only all slots together can show.
+func (b *budget) mayEnd() bool {
+	return b.pool != nil && !b.rollout.Done && b.view.UpToDate == b.members
 }
 
 // calm reports whether a slot that is not restless adds nothing to the decisions for its pool, whatever its desired hash is. That holds
@@ -54,6 +59,8 @@ func (p *planner) calm(b *budget, s *slot) bool {
 	}
 	r, status, known := &s.rollout, s.holder.GetStatus(), p.recall(s.holder.GetMetadata().GetName())
 	switch {
+	case status.GetPhase() < converging && status.GetAgent() == nil:
+		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != change.Nothing, s.outdated != "":
 	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(change.Deadline(b.rollout.Policy))):
 	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // See converged.

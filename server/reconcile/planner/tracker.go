@@ -14,7 +14,7 @@ import (
 //
 //   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
 //   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
-//     read the results that were kept of those that are not [planner.calm], or of all while a rollout is [underWay].
+//     read the results that were kept of those that are not [planner.calm], or of all if [budget.needsAll] is set.
 //   - A write to a pool drops what was kept of it. Anything that is not known to be harmless drops everything.
 //
 // It keeps one entry for each slot on record.
@@ -73,7 +73,11 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 			out.Wake = sooner(out.Wake, sooner(b.wake, b.slotsWake))
 			continue
 		}
-		b.read(v.Snapshot)
+		if b.read(v.Snapshot); !b.needsAll && b.mayEnd() {
+			b.needsAll = true
+			b.markRehashed(v)
+			b.read(v.Snapshot)
+		}
 		pools = append(pools, b)
 	}
 	slices.SortFunc(pools, func(a, b *budget) int { return cmp.Compare(a.name, b.name) })
