@@ -115,7 +115,7 @@ func measureLifecycle(b *testing.B, size int) {
 		c := launch(scattered(i), 1)
 		c.GetBeginLaunch().Deadline = timestamppb.New(start)
 		l := c.GetBeginLaunch().GetLaunch()
-		l.Os, l.Hardware, l.Choice = &provisionrv1.OperatingSystem{Distribution: "debian"}, &provisionrv1.Hardware{Cpus: 2}, &provisionrv1.Choice{}
+		l.Os, l.Hardware = &provisionrv1.OperatingSystem{Distribution: "debian"}, &provisionrv1.Hardware{Cpus: 2}
 		l.Seed = &provisionrv1.Seed{
 			CaPins: []string{digest()}, ApiEndpoints: []string{"192.0.2.1:7443"}, AgentEndpoints: []string{"192.0.2.1:7444"},
 			AgentSha256: map[string]string{"amd64": digest(), "arm64": digest()},

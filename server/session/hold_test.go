@@ -18,7 +18,8 @@ func afterChange(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *ses
 		time.Sleep(time.Second)
 		before := log.store.Read().Version().GetIndex()
 		converged := &agentv1.Report{
-			Sequence: 2, Converged: true, DesiredHash: []byte{2}, ProvenHash: []byte{1}, Changes: []*agentv1.ResourceChange{{Resource: "file/a"}},
+			Sequence: 2, Converged: true, DesiredHash: []byte{2}, ProvenHash: []byte{1},
+			Changes: []*agentv1.ResourceChange{{Resource: "file/a"}},
 		}
 		edit(converged)
 		h.reports.add(s, converged, h.eventLimit)

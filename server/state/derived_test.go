@@ -69,7 +69,8 @@ func TestProofsAreASetByMachineAssumptionAndObserver(t *testing.T) {
 					}
 				}
 			}
-			if want := slices.SortedFunc(maps.Keys(want), func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }); !slices.Equal(got, want) {
+			byKey := func(a, b [3]string) int { return slices.Compare(a[:], b[:]) }
+			if want := slices.SortedFunc(maps.Keys(want), byKey); !slices.Equal(got, want) {
 				t.Fatalf("got %v, want %v", got, want)
 			}
 			if got := s.tree(tableObservations, idIndex).Len(); got != len(observed) {
