@@ -11,7 +11,8 @@
 //   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
 //   - A machine's desired state never goes back when it changes servers.
 //   - If a restore or a delayed report replaces an agent's status, the agent is made to report again.
-//   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed.
+//   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed. The one exception is a status that
+//     waits for its proofs, which the agent repeats in its next session.
 //   - An agent that stops reading is disconnected. When it reconnects it starts from the newest state.
 //   - Tokens and secrets never appear in errors, events or logs. A machine gets only the secrets that its desired state refers to.
 //   - Reachability checks connect only to a machine's recorded address, on the ports of sshd and the agent.
