@@ -124,15 +124,22 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 	if !l.Known {
 		return
 	}
+	onRecord := 0
 	for m := range s.Machines() {
 		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
 			continue
 		}
-		if id := m.GetMetadata().GetName(); t.Machine(id).trackDown(id, l) || !l.sameAs(before, id) {
+		id := m.GetMetadata().GetName()
+		if t.Machine(id).trackDown(id, l) || !l.sameAs(before, id) {
 			t.touched[id] = true
 		}
+		if _, listed := l.Instances[id]; listed {
+			onRecord++
+		}
 	}
-	t.trackOrphans(s, providerName, l)
+	if onRecord < len(l.Instances) || len(t.Unexplained) > 0 {
+		t.trackOrphans(s, providerName, l)
+	}
 }
 
 // ObserveResult notes that an action has ended, so that the memory of its machine or pool may have changed.
