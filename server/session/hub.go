@@ -127,6 +127,8 @@ type Hub struct {
 	fresh    chan struct{}
 	compiler desired.Compiler
 	reports  reports
+	// checked is the state that endOverwritten saw last.
+	checked state.Mark
 	// confirms and fetches limit how many slow agent calls run at once.
 	confirms, fetches *concurrencyLimit
 	// Per-machine rate limits.

@@ -2,6 +2,7 @@ package session
 
 import (
 	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/state"
@@ -12,10 +13,24 @@ import (
 // report everything again.
 //
 // Committing the status again would not do: this may be the session that the agent has left.
-func (h *Hub) endOverwritten() {
+//
+// It returns the number of records that it read: only those can differ that were written or reported to since the last call.
+func (h *Hub) endOverwritten() (read int) {
 	snapshot := h.cfg.State.Read()
+	writes, known := snapshot.Diff(h.checked)
+	h.checked = snapshot.Mark()
+	written := map[string]bool{}
+	for _, w := range writes {
+		if w.Table == state.TableMachines {
+			written[w.Name()] = true
+		}
+	}
 	for _, s := range h.all() {
-		switch s.checkStatus(snapshot); {
+		if !known || written[s.machine] || !slices.EqualFunc(s.checked, s.committed, time.Time.Equal) {
+			s.checkStatus(snapshot)
+			s.checked, read = s.committed, read+1
+		}
+		switch {
 		case s.commands.Load() > 0:
 		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
@@ -23,6 +38,7 @@ func (h *Hub) endOverwritten() {
 			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}
+	return read
 }
 
 // checkStatus notes whether the state still has the session's last status.

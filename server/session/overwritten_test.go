@@ -82,3 +82,23 @@ func TestLateReportKillsNoCommand(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyChangedRecordsAreComparedWithReports(t *testing.T) {
+	l, p, sessions := pusherOf(t)
+	for _, step := range []struct {
+		name string
+		do   func()
+		want int
+	}{
+		{"the first pass", func() {}, 3},
+		{"nothing", func() {}, 0},
+		{"a write", func() { l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY) }, 1},
+		{"a report that wrote nothing", func() { sessions[1].committed = []time.Time{time.Unix(0, 0)} }, 1},
+		{"nothing again", func() {}, 0},
+	} {
+		step.do()
+		if got := p.endOverwritten(); got != step.want {
+			t.Errorf("%s: %d records were read, want %d", step.name, got, step.want)
+		}
+	}
+}

@@ -45,9 +45,9 @@ type session struct {
 	// proven is the hash of the state that the agent's latest report showed as applied and proven, or nil. The same goroutine uses it.
 	proven []byte
 	// committed has the time in the last status that this session committed, and in later ones whose outcome is unknown. Once the state
-	// has had another status, overwritten is set. Only commitReports uses them.
-	committed   []time.Time
-	overwritten bool
+	// has had another status, overwritten is set. checked is committed as of the last comparison. Only commitReports uses them.
+	committed, checked []time.Time
+	overwritten        bool
 	// lowered is set if a report has been stored without the details that older servers do not know.
 	lowered bool
 	// commands counts the operators' commands in progress, which would end with the session.
@@ -168,21 +168,27 @@ func (h *Hub) quarantine(ctx context.Context, s *session) error {
 	return err
 }
 
-// serve sends and receives until either fails or the session is ended.
+// serve sends and receives until either fails or the session is ended. Returning ends the stream, and with it any call on it.
 func (h *Hub) serve(ctx context.Context, s *session, stream agentv1.AgentService_SessionServer) error {
-	failed := make(chan error, 2)
-	go func() { failed <- s.send(stream, h.cfg.SendTimeout) }()
-	go func() { failed <- h.receive(ctx, s, stream) }()
+	context.AfterFunc(ctx, func() { s.out.fail(context.Cause(ctx)) })
+	go func() { s.end(h.receive(ctx, s, stream)) }()
 	wake(h.opened)
-	// Returning ends the stream, and with it both goroutines.
-	defer s.out.fail(errs.New(errs.Unavailable, "the session has ended"))
-	select {
-	case err := <-failed:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return s.send(sinkFunc(func(m *agentv1.ServerMessage) error {
+		// Only the handler's return interrupts a Send that waits for the agent. A goroutine for each message spares idle sessions one.
+		sent := make(chan error, 1)
+		go func() { sent <- stream.Send(m) }()
+		select {
+		case err := <-sent:
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}), h.cfg.SendTimeout)
 }
+
+type sinkFunc func(*agentv1.ServerMessage) error
+
+func (f sinkFunc) Send(m *agentv1.ServerMessage) error { return f(m) }
 
 func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentService_SessionServer) error {
 	for {

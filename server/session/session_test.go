@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -342,5 +343,25 @@ func TestDeletionEndsTheSession(t *testing.T) {
 	m.log.phase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
 	if err := a.end(); !errs.Is(err, errs.Denied) {
 		t.Errorf("error %v", err)
+	}
+}
+
+func TestAnIdleSessionHasTwoGoroutines(t *testing.T) {
+	m := start(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	a.mustConnect(m)
+	a.hearDesired()
+	stacks, got := make([]byte, 1<<20), 0
+	// The goroutine that sent the state may not have ended yet.
+	for began := time.Now(); got != 2 && time.Since(began) < patience; runtime.Gosched() {
+		got = 0
+		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+			if strings.Contains(stack, "(*Hub).serve") {
+				got++
+			}
+		}
+	}
+	if got != 2 {
+		t.Errorf("got %d goroutines, want the handler and the receiver", got)
 	}
 }
