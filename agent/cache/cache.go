@@ -45,7 +45,7 @@ type Cache struct {
 	mu      sync.Mutex
 	have    map[string]bool // hashes of the components that were intact when last read
 	desired *agentv1.Desired
-	// state is desired as decoded, or nil. Callers get copies. The components of its membership need not be in have.
+	// state is desired as decoded, with the updates since, or nil. Callers get copies. The components of its membership need not be in have.
 	state *desired.State
 	// unsaved holds the components that are only in memory, by hash, and dirty says the same of desired.
 	unsaved map[string][]byte
@@ -173,7 +173,7 @@ func (c *Cache) Have() [][]byte {
 // known returns a new set of the hashes of all components.
 func (c *Cache) known() map[string]bool {
 	known := maps.Clone(c.have)
-	for p := range c.state.MemberParts() {
+	for _, p := range c.state.MemberParts() {
 		known[string(p.Ref.Hash)] = true
 	}
 	return known
@@ -235,11 +235,11 @@ func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(e
 func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state, err := c.decoder.Decode(d)
+	state, err := c.decoder.Decode(c.state, d)
 	if err != nil {
 		return nil, err
 	}
-	return c.commit(state, false)
+	return c.commit(state, d)
 }
 
 // Update is Commit for a change of the state that was committed last.
@@ -253,15 +253,17 @@ func (c *Cache) Update(u *agentv1.Update) (*desired.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	onlyNames := len(u.Hash) == 0 && len(u.Components) == 0 && u.Wait == c.state.Wait && proto.Equal(u.Hold, c.state.Hold)
-	return c.commit(state, onlyNames)
+	if len(u.Hash) > 0 || len(u.Components) > 0 || u.Wait != c.state.Wait || !proto.Equal(u.Hold, c.state.Hold) {
+		return c.commit(state, state.Desired())
+	}
+	c.state, c.dirty = state, !c.shared
+	return new(*state), nil
 }
 
-// commit makes a state the current one, and saves it unless that may wait.
-func (c *Cache) commit(state *desired.State, later bool) (*desired.State, error) {
-	d := state.Desired()
+// commit makes a state, which d describes, the current one.
+func (c *Cache) commit(state *desired.State, d *agentv1.Desired) (*desired.State, error) {
 	saved, outdated := false, !bytes.Equal(c.desired.GetHash(), d.Hash)
-	if !later && !c.shared {
+	if !c.shared {
 		err := c.save(d, state)
 		if saved = err == nil; !saved && !full(err) {
 			return nil, errs.New(errs.Internal, "cannot store desired state: %w", err)
@@ -274,7 +276,7 @@ func (c *Cache) commit(state *desired.State, later bool) (*desired.State, error)
 			return nil, errs.New(errs.Internal, "cannot drop outdated desired state: %w", err)
 		}
 	}
-	if later || c.dirty && !outdated {
+	if c.dirty && !outdated {
 		return new(*state), nil // The list on disk still needs its components.
 	}
 	return new(*state), c.prune()
@@ -284,9 +286,10 @@ func (c *Cache) commit(state *desired.State, later bool) (*desired.State, error)
 func (c *Cache) Flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.dirty || c.desired == nil {
+	if !c.dirty || c.state == nil {
 		return nil
 	}
+	c.desired = c.state.Desired()
 	err := c.save(c.desired, c.state)
 	switch c.dirty = err != nil; {
 	case full(err):
@@ -327,7 +330,7 @@ func (c *Cache) prune() error {
 	for _, ref := range c.desired.Components {
 		keep[string(ref.Hash)] = true
 	}
-	for p := range c.state.MemberParts() {
+	for _, p := range c.state.MemberParts() {
 		if hash := string(p.Ref.Hash); c.unsaved[hash] != nil {
 			keep[hash] = false // The state has a copy.
 		}
@@ -351,10 +354,13 @@ func (c *Cache) prune() error {
 func (c *Cache) Load() *desired.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.dirty && c.state != nil {
+		return new(*c.state)
+	}
 	if c.desired == nil {
 		return nil
 	}
-	state, err := c.decoder.Decode(c.desired)
+	state, err := c.decoder.Decode(nil, c.desired)
 	if err != nil {
 		// Written by an agent of another version, or damaged since it was opened: the server sends it again.
 		c.desired, c.state = nil, nil
@@ -365,7 +371,7 @@ func (c *Cache) Load() *desired.State {
 }
 
 func memberBody(s *desired.State, hash []byte) ([]byte, bool) {
-	for p := range s.MemberParts() {
+	for _, p := range s.MemberParts() {
 		if bytes.Equal(p.Ref.Hash, hash) {
 			return p.Body, true
 		}

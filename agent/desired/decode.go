@@ -53,88 +53,69 @@ type Decoder struct {
 	Body func(hash []byte) ([]byte, bool)
 	// Validate checks the resources' settings.
 	Validate func(*State, *Validator)
-	// Shelf has the membership that need not be decoded again.
+	// Shelf decodes the membership.
 	Shelf *roster.Shelf
 }
 
 // Decode is [Decoder.Decode] for a single state.
 func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool), validate func(*State, *Validator)) (*State, error) {
-	return Decoder{body, validate, &roster.Shelf{}}.Decode(d)
+	return Decoder{body, validate, &roster.Shelf{}}.Decode(nil, d)
 }
 
-// Decode builds the State for a Desired message. Unknown components, which a newer server may send, are ignored.
-func (dec Decoder) Decode(d *agentv1.Desired) (*State, error) {
+// Decode builds the State for a Desired message, and reuses members of an earlier one, which may be nil. Unknown components, which a
+// newer server may send, are ignored.
+func (dec Decoder) Decode(earlier *State, d *agentv1.Desired) (*State, error) {
 	if err := Check(d); err != nil {
 		return nil, err
 	}
-	parts, rosters := map[string][]roster.Part{}, map[string]*roster.Roster{}
-	for _, ref := range d.Components {
-		if pool, ok := roster.PoolOf(ref.Name); ok {
-			parts[pool] = append(parts[pool], roster.Part{Ref: ref})
+	if earlier != nil {
+		for _, r := range earlier.rosters {
+			dec.Shelf.Offer(r)
 		}
 	}
-	for pool := range parts {
+	s := &State{Hash: d.Hash, PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold, rosters: map[string]*roster.Roster{}}
+	refs := map[string][]*agentv1.ComponentRef{}
+	for _, ref := range d.Components {
+		if pool, ok := roster.PoolOf(ref.Name); ok {
+			refs[pool] = append(refs[pool], ref)
+		} else {
+			s.settings = append(s.settings, ref)
+		}
+	}
+	for pool := range refs {
 		var err error
-		if rosters[pool], err = dec.roster(pool, parts[pool]); err != nil {
+		if s.rosters[pool], err = dec.Shelf.Decode(pool, refs[pool], dec.read, validateMembers); err != nil {
 			return nil, err
 		}
 	}
-	s := newState(d, rosters)
-	if err := dec.settings(s); err != nil {
+	s.index()
+	if err := dec.decodeSettings(s); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// roster returns the membership of a pool from its components, which have no bodies yet.
-func (dec Decoder) roster(pool string, parts []roster.Part) (*roster.Roster, error) {
-	return dec.Shelf.Get(roster.Digest(parts), func() (r *roster.Roster, err error) {
-		for i, p := range parts {
-			if parts[i].Body, err = dec.body(p.Ref); err != nil {
-				return nil, err
-			}
-		}
-		if r, err = roster.Decode(pool, parts); err != nil {
-			return nil, err
-		}
-		return r, validateMembers(pool, r.Members)
-	})
+// index sets Members and Revision.
+func (s *State) index() {
+	s.Members, s.Revision = make(map[string][]*agentv1.Member, len(s.rosters)), nil
+	for _, pool := range slices.Sorted(maps.Keys(s.rosters)) {
+		s.Members[pool], s.Revision = s.rosters[pool].Members, binary.BigEndian.AppendUint64(s.Revision, s.rosters[pool].Digest)
+	}
+	for _, ref := range s.settings {
+		s.Revision = append(s.Revision, ref.Hash...)
+	}
 }
 
-// newState returns a state that still lacks the machine, the pool and the VPN.
-func newState(d *agentv1.Desired, rosters map[string]*roster.Roster) *State {
-	s := &State{
-		Hash: d.Hash, PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold,
-		Members: make(map[string][]*agentv1.Member, len(rosters)), desired: d, rosters: rosters,
-	}
-	var revision []byte
-	for _, pool := range slices.Sorted(maps.Keys(rosters)) {
-		s.Members[pool], revision = rosters[pool].Members, binary.BigEndian.AppendUint64(revision, rosters[pool].Digest)
-	}
-	for _, ref := range d.Components {
-		if _, ofMembers := roster.PoolOf(ref.Name); !ofMembers {
-			revision = append(revision, ref.Hash...)
-		}
-	}
-	s.Revision = revision
-	return s
-}
-
-// settings decodes the machine, the pool and the VPN into s, and validates them.
-func (dec Decoder) settings(s *State) error {
+// decodeSettings decodes the machine, the pool and the VPN into s, and validates them.
+func (dec Decoder) decodeSettings(s *State) error {
 	vpn := &agentv1.VpnComponent{}
 	s.Machine, s.Pool = &agentv1.MachineComponent{}, &agentv1.PoolComponent{}
 	known := map[string]proto.Message{machineName: s.Machine, poolName: s.Pool, vpnName: vpn}
-	for _, ref := range s.desired.Components {
-		if known[ref.Name] == nil {
-			continue
-		}
-		data, err := dec.body(ref)
-		if err != nil {
-			return err
-		}
-		if err := proto.Unmarshal(data, known[ref.Name]); err != nil {
-			return errs.New(errs.Invalid, "cannot decode component %s: %w", ref.Name, err)
+	for _, ref := range s.settings {
+		if into := known[ref.Name]; into != nil {
+			if err := dec.read(ref, into); err != nil {
+				return err
+			}
 		}
 	}
 	s.VPN = vpn.Nodes
@@ -144,10 +125,13 @@ func (dec Decoder) settings(s *State) error {
 	return v.err
 }
 
-func (dec Decoder) body(ref *agentv1.ComponentRef) ([]byte, error) {
+func (dec Decoder) read(ref *agentv1.ComponentRef, into proto.Message) error {
 	data, ok := dec.Body(ref.Hash)
 	if !ok {
-		return nil, errs.New(errs.Invalid, "cannot decode desired state: the body of component %s is missing", ref.Name)
+		return errs.New(errs.Invalid, "cannot decode desired state: the body of component %s is missing", ref.Name)
 	}
-	return data, nil
+	if err := proto.Unmarshal(data, into); err != nil {
+		return errs.New(errs.Invalid, "cannot decode component %s: %w", ref.Name, err)
+	}
+	return nil
 }

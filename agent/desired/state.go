@@ -48,9 +48,9 @@ type State struct {
 	// Vitals follows the machine's units across states. It may be nil.
 	Vitals *vitals.Monitor
 
-	// desired lists the components, and rosters holds those of Members.
-	desired *agentv1.Desired
-	rosters map[string]*roster.Roster
+	// settings lists the components other than those of Members, which are in rosters.
+	settings []*agentv1.ComponentRef
+	rosters  map[string]*roster.Roster
 }
 
 // Monitor returns Vitals or, outside a running agent, a monitor without a history.

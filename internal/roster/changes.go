@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -41,67 +42,67 @@ func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool
 
 // With returns the roster after changes, whose members it keeps. It ignores the removal or toggling of a slot that it does not have.
 func (r *Roster) With(c *agentv1.MemberChanges) (*Roster, error) {
-	edited, relisted := map[uint32][]*agentv1.Member{}, map[uint32]bool{}
-	edit := func(index uint32, change func(list []*agentv1.Member, at int, found bool) []*agentv1.Member) {
-		number := chunkOf(index)
-		list, ok := edited[number]
-		if old := r.chunks[number]; !ok && old != nil {
-			list = slices.Clone(old.members)
-		}
-		at, found := Find(list, index)
-		edited[number] = change(list, at, found)
-	}
+	e := editor{Roster: r, edited: map[uint32]*chunk{}}
 	for _, index := range c.GetRemoved() {
-		relisted[chunkOf(index)] = true
-		edit(index, func(list []*agentv1.Member, at int, found bool) []*agentv1.Member {
-			if found {
-				return slices.Delete(list, at, at+1)
-			}
-			return list
-		})
+		e.set(index, true, func(*agentv1.Member) *agentv1.Member { return nil })
 	}
 	for _, index := range c.GetToggled() {
-		edit(index, func(list []*agentv1.Member, at int, found bool) []*agentv1.Member {
-			if found {
-				list[at] = withReady(list[at], !list[at].Ready)
+		e.set(index, false, func(m *agentv1.Member) *agentv1.Member {
+			if m == nil {
+				return nil
 			}
-			return list
+			return withReady(m, !m.Ready)
 		})
 	}
 	for _, m := range c.GetPut() {
-		relisted[chunkOf(m.Index)] = true
-		edit(m.Index, func(list []*agentv1.Member, at int, found bool) []*agentv1.Member {
-			if !found {
-				return slices.Insert(list, at, m)
-			}
-			list[at] = m
-			return list
-		})
+		e.set(m.Index, true, func(*agentv1.Member) *agentv1.Member { return m })
 	}
-	if len(edited) == 0 && r.chunks != nil {
-		return r, nil
+	if e.err != nil || len(e.edited) == 0 {
+		return r, e.err
 	}
-	next := &Roster{Pool: r.Pool, chunks: map[uint32]*chunk{}}
-	maps.Copy(next.chunks, r.chunks)
-	for number, members := range edited {
-		if len(members) == 0 {
-			delete(next.chunks, number)
-			continue
-		}
-		var err error
-		if next.chunks[number], err = r.chunks[number].with(r.Pool, number, members, !relisted[number]); err != nil {
-			return nil, err
+	chunks := make(map[uint32]*chunk, len(r.chunks))
+	maps.Copy(chunks, r.chunks)
+	for number, one := range e.edited {
+		if chunks[number] = one; len(one.members) == 0 {
+			delete(chunks, number)
+		} else {
+			one.seal(r.Pool)
 		}
 	}
-	next.Members = make([]*agentv1.Member, 0, len(r.Members)+len(c.GetPut()))
-	for _, number := range slices.Sorted(maps.Keys(next.chunks)) {
-		one := next.chunks[number]
-		next.Members, next.Parts = append(next.Members, one.members...), append(next.Parts, one.list)
-		if one.ready.Ref != nil {
-			next.Parts = append(next.Parts, one.ready)
+	return join(r.Pool, chunks), nil
+}
+
+// editor changes copies of a roster's chunks.
+type editor struct {
+	*Roster
+	edited map[uint32]*chunk
+	err    error
+}
+
+// set replaces the member of a slot by what change makes of it. Either may be nil. relist is false if only its readiness changes.
+func (e *editor) set(index uint32, relist bool, change func(*agentv1.Member) *agentv1.Member) {
+	c := e.edited[chunkOf(index)]
+	if c == nil {
+		c = &chunk{}
+		if old := e.chunks[chunkOf(index)]; old != nil {
+			c = &chunk{members: slices.Clone(old.members), digest: old.digest, list: old.list}
 		}
+		e.edited[chunkOf(index)] = c
 	}
-	Sort(next.Parts)
-	next.Digest = Digest(next.Parts)
-	return next, nil
+	if relist {
+		c.list = nil
+	}
+	var was *agentv1.Member
+	at, found := Find(c.members, index)
+	if found {
+		was = c.members[at]
+		c.members = slices.Delete(c.members, at, at+1)
+	}
+	is := change(was)
+	if is != nil {
+		c.members = slices.Insert(c.members, at, is)
+	}
+	less, _ := digestOf(was) // It has been encoded before.
+	more, err := digestOf(is)
+	c.digest, e.err = c.digest-less+more, cmp.Or(e.err, err)
 }

@@ -1,13 +1,14 @@
 // Package roster holds the membership of one pool, as servers send it and agents keep it.
 //
-// A [Roster] is immutable, and so are its members. One that is derived from another shares all that did not change, so a change costs
-// one chunk's encoding. Both sides encode with this package, which lets an agent arrive at the server's components from a difference.
+// A [Roster] is immutable, and so are its members. One that is derived from another shares all that did not change, and is encoded only
+// on demand. Both sides encode with this package, which lets an agent arrive at the server's components from a difference.
 package roster
 
 import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,9 +34,7 @@ type Roster struct {
 	Pool string
 	// Members are sorted by index. Empty slots are among them.
 	Members []*agentv1.Member
-	// Parts are the components, sorted by name.
-	Parts []Part
-	// Digest identifies the content: see [Digest].
+	// Digest identifies the members: it is the sum of their hashes.
 	Digest uint64
 
 	chunks map[uint32]*chunk
@@ -49,10 +48,11 @@ type Part struct {
 	Wanted func() []byte
 }
 
-// chunk holds the members of ChunkSize slots. ready has no Ref if none is.
+// chunk holds the members of ChunkSize slots, of which there is at least one. ready returns a Part without a Ref if none is.
 type chunk struct {
 	members     []*agentv1.Member
-	list, ready Part
+	digest      uint64
+	list, ready func() Part
 }
 
 func chunkOf(index uint32) uint32 { return (max(index, 1) - 1) / ChunkSize }
@@ -72,79 +72,79 @@ func PoolOf(component string) (string, bool) {
 	return pool, ok
 }
 
-// Decode returns the roster that a pool's components describe.
-func Decode(pool string, parts []Part) (*Roster, error) {
-	var members []*agentv1.Member
-	ready := map[uint32]bool{}
-	for _, p := range parts {
-		var c agentv1.MemberChunk
-		if err := proto.Unmarshal(p.Body, &c); err != nil {
-			return nil, errs.New(errs.Invalid, "cannot decode component %s: %w", p.Ref.GetName(), err)
-		}
-		if strings.HasPrefix(p.Ref.GetName(), membersPrefix) {
-			members = append(members, c.Members...)
-			continue
-		}
-		for _, m := range c.Members {
-			ready[m.GetIndex()] = true
+// Parts returns the components, sorted by name.
+func (r *Roster) Parts() []Part {
+	parts := make([]Part, 0, 2*len(r.chunks))
+	for _, c := range r.chunks {
+		if parts = append(parts, c.list()); c.ready().Ref != nil {
+			parts = append(parts, c.ready())
 		}
 	}
-	for _, m := range members {
-		m.Ready = ready[m.Index]
-	}
-	return New(pool, members...)
+	Sort(parts)
+	return parts
 }
 
-// Digest returns the [Roster.Digest] of a pool's components, which must be sorted by name.
-func Digest(parts []Part) uint64 {
-	h := sha256.New()
-	for _, p := range parts {
-		h.Write(p.Ref.GetHash())
+func join(pool string, chunks map[uint32]*chunk) *Roster {
+	r, size := &Roster{Pool: pool, chunks: chunks}, 0
+	for _, c := range chunks {
+		r.Digest, size = r.Digest+c.digest, size+len(c.members)
 	}
-	return binary.BigEndian.Uint64(h.Sum(nil))
+	r.Members = make([]*agentv1.Member, 0, size)
+	for _, number := range slices.Sorted(maps.Keys(chunks)) {
+		r.Members = append(r.Members, chunks[number].members...)
+	}
+	return r
 }
 
-// with returns the chunk, which may be nil, with other members. If only their readiness differs, the list is kept.
-func (c *chunk) with(pool string, number uint32, members []*agentv1.Member, sameList bool) (next *chunk, err error) {
-	next = &chunk{members: members}
-	suffix := pool + "/" + strconv.FormatUint(uint64(number), 10)
-	if sameList {
-		next.list = c.list
-	} else if next.list, err = encodeList(membersPrefix+suffix, pool, members); err != nil {
-		return nil, err
+// digestOf returns a member's share of [Roster.Digest], which is 0 for nil.
+func digestOf(m *agentv1.Member) (uint64, error) {
+	if m == nil {
+		return 0, nil
 	}
-	var ready []*agentv1.Member
-	indexes := make([]agentv1.Member, len(members))
-	for i, m := range members {
-		if m.Ready {
-			indexes[i].Index = m.Index
-			ready = append(ready, &indexes[i])
-		}
+	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	if err != nil {
+		return 0, errs.New(errs.Invalid, "cannot encode member %q: %w", m.Name, err)
 	}
-	if len(ready) > 0 {
-		next.ready, err = Encode(readyPrefix+suffix, &agentv1.MemberChunk{Pool: pool, Members: ready})
-		next.ready.Wanted = nil
-	}
-	return next, err
+	hash := sha256.Sum256(body)
+	return binary.BigEndian.Uint64(hash[:]), nil
 }
 
-// encodeList encodes members without their readiness. Their further addresses affect only DNS answers, and are left out of what is wanted.
-func encodeList(name, pool string, members []*agentv1.Member) (Part, error) {
-	encode := func(strip func(*agentv1.Member) *agentv1.Member) (Part, error) {
-		c := &agentv1.MemberChunk{Pool: pool, Members: make([]*agentv1.Member, len(members))}
-		for i, m := range members {
-			c.Members[i] = strip(m)
+// seal prepares the encodings of a chunk whose members are final. It keeps the list if there is one.
+func (c *chunk) seal(pool string) {
+	members := c.members
+	suffix := pool + "/" + strconv.FormatUint(uint64(chunkOf(members[0].Index)), 10)
+	encode := func(prefix string, form func(*agentv1.Member) *agentv1.Member) Part {
+		list := &agentv1.MemberChunk{Pool: pool}
+		for _, m := range members {
+			if m = form(m); m != nil {
+				list.Members = append(list.Members, m)
+			}
 		}
-		return Encode(name, c)
+		if len(list.Members) == 0 {
+			return Part{}
+		}
+		part, _ := Encode(prefix+suffix, list) // Each member was encoded for its digest.
+		return part
 	}
-	whole, err := encode(func(m *agentv1.Member) *agentv1.Member { return withReady(m, false) })
-	if slices.ContainsFunc(members, func(m *agentv1.Member) bool { return len(m.FurtherAddresses) > 0 }) {
-		whole.Wanted = sync.OnceValue(func() []byte {
-			bare, _ := encode(Bare) // It has less than what was just encoded.
-			return bare.Ref.GetHash()
+	c.ready = sync.OnceValue(func() Part {
+		part := encode(readyPrefix, func(m *agentv1.Member) *agentv1.Member {
+			if !m.Ready {
+				return nil
+			}
+			return &agentv1.Member{Index: m.Index}
 		})
+		return Part{Ref: part.Ref, Body: part.Body}
+	})
+	if c.list != nil {
+		return
 	}
-	return whole, err
+	c.list = sync.OnceValue(func() Part {
+		part := encode(membersPrefix, func(m *agentv1.Member) *agentv1.Member { return withReady(m, false) })
+		if slices.ContainsFunc(members, func(m *agentv1.Member) bool { return len(m.FurtherAddresses) > 0 }) {
+			part.Wanted = sync.OnceValue(func() []byte { return encode(membersPrefix, Bare).Ref.Hash })
+		}
+		return part
+	})
 }
 
 // Encode returns a message as a component.

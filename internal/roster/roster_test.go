@@ -31,6 +31,19 @@ func indexes(list []*agentv1.Member) (all []uint32) {
 	return all
 }
 
+func sameBody(a, b Part) bool { return a.Ref.Name == b.Ref.Name && string(a.Body) == string(b.Body) }
+
+func decode(parts []Part) (*Roster, error) {
+	var refs []*agentv1.ComponentRef
+	for _, p := range parts {
+		refs = append(refs, p.Ref)
+	}
+	read := func(ref *agentv1.ComponentRef, into proto.Message) error {
+		return proto.Unmarshal(parts[slices.Index(refs, ref)].Body, into)
+	}
+	return new(Shelf).Decode("web", refs, read, func(string, []*agentv1.Member) error { return nil })
+}
+
 func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	kept, _ := New("web")
@@ -45,9 +58,10 @@ func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 		fresh, _ := New("web", list...)
 		changes, _ := Diff(kept.Members, fresh.Members)
 		kept, _ = kept.With(changes)
-		decoded, err := Decode("web", kept.Parts)
+		decoded, err := decode(kept.Parts())
 		same := func(a, b *agentv1.Member) bool { return proto.Equal(a, b) }
-		if err != nil || kept.Digest != fresh.Digest || !slices.EqualFunc(kept.Members, list, same) || !slices.EqualFunc(decoded.Members, list, same) {
+		if err != nil || kept.Digest != fresh.Digest || !slices.EqualFunc(kept.Parts(), fresh.Parts(), sameBody) ||
+			!slices.EqualFunc(kept.Members, list, same) || !slices.EqualFunc(decoded.Members, list, same) {
 			t.Fatalf("step %d: kept %v and decoded %v (%v), want %v", step, kept.Members, decoded, err, list)
 		}
 	}
@@ -56,8 +70,8 @@ func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 func TestChangeEncodesOneChunk(t *testing.T) {
 	before, _ := New("web", members(3*ChunkSize)...)
 	after, _ := before.With(&agentv1.MemberChanges{Toggled: []uint32{ChunkSize + 1}})
-	fresh := slices.DeleteFunc(slices.Clone(after.Parts), func(p Part) bool {
-		return slices.ContainsFunc(before.Parts, func(old Part) bool { return old.Ref == p.Ref })
+	fresh := slices.DeleteFunc(slices.Clone(after.Parts()), func(p Part) bool {
+		return slices.ContainsFunc(before.Parts(), func(old Part) bool { return old.Ref == p.Ref })
 	})
 	if len(fresh) != 1 || fresh[0].Ref.Name != "ready/web/1" || after.Members[ChunkSize+1] != before.Members[ChunkSize+1] {
 		t.Errorf("encoded %v, want only ready/web/1, and the other members shared", fresh)

@@ -1,32 +1,129 @@
 package roster
 
 import (
+	"cmp"
 	"maps"
+	"strings"
 	"sync"
 	"weak"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Shelf finds rosters by digest for as long as anything else refers to them. The zero value is ready, and it is safe for concurrent use.
+// Shelf decodes membership, and reuses the results for as long as anything else refers to them. Agents that use the same one thus share
+// their members. The zero value is ready, and it is safe for concurrent use.
 type Shelf struct {
-	mu      sync.Mutex
-	rosters map[uint64]weak.Pointer[Roster]
+	// chunks are found by the hashes of their components, and rosters by digest.
+	chunks  weakMap[string, chunk]
+	rosters weakMap[uint64, Roster]
 }
 
-// Get returns the roster with a digest. If there is none, it returns the result of build and shelves it under its own digest.
-func (s *Shelf) Get(digest uint64, build func() (*Roster, error)) (*Roster, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r := s.rosters[digest].Value(); r != nil {
-		return r, nil
+// Reader decodes a component into a message.
+type Reader func(*agentv1.ComponentRef, proto.Message) error
+
+// Check refuses members of a pool that must not be used.
+type Check func(pool string, members []*agentv1.Member) error
+
+// Offer lets [Shelf.Decode] reuse the parts of a roster.
+func (s *Shelf) Offer(r *Roster) {
+	for _, c := range r.chunks {
+		_, _ = s.chunks.get(chunkKey(c.list().Ref, c.ready().Ref), func() (*chunk, error) { return c, nil })
 	}
-	r, err := build()
+}
+
+func chunkKey(list, ready *agentv1.ComponentRef) string {
+	return string(list.GetHash()) + string(ready.GetHash())
+}
+
+// Decode returns the roster that a pool's components describe.
+func (s *Shelf) Decode(pool string, refs []*agentv1.ComponentRef, read Reader, check Check) (*Roster, error) {
+	byName, chunks := map[string]*agentv1.ComponentRef{}, map[uint32]*chunk{}
+	for _, ref := range refs {
+		byName[ref.Name] = ref
+	}
+	for _, list := range refs {
+		suffix, ok := strings.CutPrefix(list.Name, membersPrefix)
+		if !ok {
+			continue
+		}
+		ready := byName[readyPrefix+suffix]
+		c, err := s.chunks.get(chunkKey(list, ready), func() (*chunk, error) { return decodeChunk(pool, list, ready, read, check) })
+		if err != nil {
+			return nil, err
+		}
+		chunks[chunkOf(c.members[0].Index)] = c
+	}
+	r := join(pool, chunks)
+	return s.rosters.get(r.Digest, func() (*Roster, error) { return r, nil })
+}
+
+// decodeChunk decodes two components, of which ready may be nil.
+func decodeChunk(pool string, list, ready *agentv1.ComponentRef, read Reader, check Check) (*chunk, error) {
+	var all, some agentv1.MemberChunk
+	err := read(list, &all)
+	if err == nil && ready != nil {
+		err = read(ready, &some)
+	}
+	if err := cmp.Or(err, check(pool, all.Members)); err != nil {
+		return nil, err
+	}
+	isReady := map[uint32]bool{}
+	for _, m := range some.Members {
+		isReady[m.Index] = true
+	}
+	for _, m := range all.Members {
+		m.Ready = isReady[m.Index]
+	}
+	r, err := New(pool, all.Members...)
+	if err != nil || len(r.chunks) != 1 {
+		return nil, cmp.Or[error](err, errs.New(errs.Invalid, "cannot use component %s: it is not one chunk of members", list.Name))
+	}
+	return r.chunks[chunkOf(r.Members[0].Index)], nil
+}
+
+// Update applies changes to a roster, and checks that the result is the server's.
+func (s *Shelf) Update(before *Roster, u *agentv1.MemberUpdate, check Check) (*Roster, error) {
+	return s.rosters.get(u.Digest, func() (*Roster, error) {
+		var changes agentv1.MemberChanges
+		if err := proto.Unmarshal(u.Changes, &changes); err != nil {
+			return nil, errs.New(errs.Invalid, "cannot decode the changes of pool %s: %w", u.Pool, err)
+		}
+		after, err := before.With(&changes)
+		if err == nil && after.Digest != u.Digest {
+			err = errs.New(errs.Invalid, "cannot apply the changes of pool %s: the result is not the server's", u.Pool)
+		}
+		return after, cmp.Or(check(u.Pool, changes.Put), err)
+	})
+}
+
+// weakMap holds values until nothing else does.
+type weakMap[K comparable, V any] struct {
+	mu     sync.Mutex
+	values map[K]weak.Pointer[V]
+	// sweepAt is the size at which the entries without a value are dropped.
+	sweepAt int
+}
+
+func (w *weakMap[K, V]) get(key K, build func() (*V, error)) (*V, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if v := w.values[key].Value(); v != nil {
+		return v, nil
+	}
+	v, err := build()
 	if err != nil {
 		return nil, err
 	}
-	if s.rosters == nil {
-		s.rosters = map[uint64]weak.Pointer[Roster]{}
+	if len(w.values) >= w.sweepAt {
+		maps.DeleteFunc(w.values, func(_ K, p weak.Pointer[V]) bool { return p.Value() == nil })
+		w.sweepAt = 2*len(w.values) + 8
 	}
-	maps.DeleteFunc(s.rosters, func(_ uint64, p weak.Pointer[Roster]) bool { return p.Value() == nil })
-	s.rosters[r.Digest] = weak.Make(r)
-	return r, nil
+	if w.values == nil {
+		w.values = map[K]weak.Pointer[V]{}
+	}
+	w.values[key] = weak.Make(v)
+	return v, nil
 }

@@ -167,7 +167,7 @@ func TestChunks(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := map[string]string{}
-		for _, p := range r.Parts {
+		for _, p := range r.Parts() {
 			out[p.Ref.GetName()] = string(p.Ref.GetHash())
 		}
 		return out

@@ -88,7 +88,7 @@ func (c *State) settings() []roster.Part { return append([]roster.Part{c.own}, c
 func (c *State) parts() []roster.Part {
 	parts := c.settings()
 	for _, r := range c.common.rosters {
-		parts = append(parts, r.Parts...)
+		parts = append(parts, r.Parts()...)
 	}
 	roster.Sort(parts)
 	return parts

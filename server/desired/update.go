@@ -49,7 +49,7 @@ func (c *common) since(before *common) *difference {
 	}
 	for _, r := range before.rosters {
 		if c.roster(r.Pool) == nil {
-			d.add(r, &roster.Roster{Pool: r.Pool, Digest: roster.Digest(nil)})
+			d.add(r, &roster.Roster{Pool: r.Pool})
 		}
 	}
 	if c.differences.known == nil || len(c.differences.known) == maxDifferences {
@@ -69,7 +69,7 @@ func (c *common) roster(pool string) *roster.Roster {
 // add adds the change of one pool. before is nil if the machine did not know the pool.
 func (d *difference) add(before, after *roster.Roster) {
 	if before == nil {
-		before = &roster.Roster{Digest: roster.Digest(nil)}
+		before = &roster.Roster{}
 	}
 	if before.Digest == after.Digest {
 		return

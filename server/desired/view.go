@@ -164,7 +164,7 @@ func (v *view) common(pool *provisionrv1.Pool, cidr string, cached cachedPool) (
 	for _, r := range c.rosters {
 		some, all := cached.reads.of(r, name, cidr)
 		if all || !c.narrow {
-			wanted = append(wanted, r.Parts...)
+			wanted = append(wanted, r.Parts()...)
 		} else if selected = append(selected, some...); r.Pool == name {
 			c.ring = r
 		}

@@ -3817,7 +3817,7 @@ func (x *Update) GetMembers() []*MemberUpdate {
 type MemberUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Identifies the result: the first 8 bytes, big-endian, of the SHA-256 of its components' hashes in bytewise order of name.
+	// Identifies the result: the sum, over its members, of the first 8 bytes (big-endian) of the SHA-256 of the member's encoding.
 	Digest uint64 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// An encoded MemberChanges. It is the same for many machines.
 	Changes       []byte `protobuf:"bytes,3,opt,name=changes,proto3" json:"changes,omitempty"`
