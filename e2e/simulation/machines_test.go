@@ -8,11 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/agent"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/state"
@@ -72,6 +75,9 @@ func (m *machine) obeyRestarts(ctx context.Context) {
 func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 	resources := c.Parts.Resources
 	m.root, c.Parts.Commands = c.Host.Root, m
+	// The facts never change, and collecting them at every run would be a quarter of an idle agent's cost.
+	facts := c.Parts.Facts(c.Host)
+	c.Parts.Facts = func(*host.Host) *agentv1.Facts { return proto.CloneOf(facts) }
 	c.Parts.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
 		return append(resources(s, h), service{m, string(s.Pool.GetFiles()[0].GetContent())})
 	}

@@ -26,6 +26,7 @@ var (
 	keepLog  = flag.Bool("log", false, "keep the log of a run that passes")
 	storms   = flag.Int("storms", 4, "storms in the run")
 	poolSize = flag.Int("machines", 12, "largest size of the busy pool")
+	rest     = flag.Duration("rest", 0, "time without faults or changes after each storm")
 )
 
 const (
@@ -75,6 +76,10 @@ func TestSimulation(t *testing.T) {
 		for i := range uint64(*storms) {
 			w.storm(rand.New(rand.NewPCG(*seed, i)))
 			w.calm()
+			if *rest > 0 {
+				time.Sleep(*rest)
+				w.calm()
+			}
 		}
 	})
 }
