@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"time"
 
 	"github.com/provisionr/provisionr/server/reconcile/planner"
@@ -43,7 +42,10 @@ func (f *fleet) churn(ctx context.Context) error {
 			if time.Now().After(due) {
 				late++
 			}
-			if err := errors.Join(sleep(ctx, time.Until(due)), u.sample(ctx, f.server)); err != nil {
+			if err := errors.Join(sleep(ctx, time.Until(due)), f.profileHeap(ctx, fmt.Sprintf("heap-%03d", round))); err != nil {
+				return err
+			}
+			if err := u.sample(ctx, f.server); err != nil {
 				return err
 			}
 			if time.Since(began) < planner.ForgetAfter+time.Minute {
@@ -82,24 +84,27 @@ func (f *fleet) replaceAll(ctx context.Context, slots []slot) error {
 	return f.awaitProven(ctx)
 }
 
-// sample reads the heap just after a collection, which a heap profile forces.
+// sample reads the server's metrics. The allocated heap would include the garbage of the profile and the scrape, so it takes the target
+// that the last collection has set. With GOGC at 100, half of that is the live heap and half of the stacks in use.
 func (u *usage) sample(ctx context.Context, s *server) error {
-	if err := s.profile(ctx, "heap", os.DevNull); err != nil {
-		return err
-	}
-	metrics, err := s.get(ctx, "/metrics")
-	if err != nil {
-		return err
-	}
-	heap, hasHeap := valueOf(metrics, "go_memstats_heap_alloc_bytes")
-	goroutines, hasGoroutines := valueOf(metrics, "go_goroutines")
-	descriptors, hasDescriptors := valueOf(metrics, "process_open_fds")
-	if !hasHeap || !hasGoroutines || !hasDescriptors {
-		return fmt.Errorf("the metrics of %s lack the heap, goroutines or descriptors", s.name())
-	}
-	u.heapKiB = append(u.heapKiB, heap/1024)
-	u.goroutines, u.descriptors = append(u.goroutines, goroutines), append(u.descriptors, descriptors)
-	return nil
+	return until(ctx, time.Second, func() error {
+		metrics, err := s.get(ctx, "/metrics")
+		if err != nil {
+			return err
+		}
+		if percent, _ := valueOf(metrics, "go_gc_gogc_percent"); percent != 100 {
+			return fmt.Errorf("GOGC is %v, as after a burst of work", percent)
+		}
+		target, hasTarget := valueOf(metrics, "go_memstats_next_gc_bytes")
+		goroutines, hasGoroutines := valueOf(metrics, "go_goroutines")
+		descriptors, hasDescriptors := valueOf(metrics, "process_open_fds")
+		if !hasTarget || !hasGoroutines || !hasDescriptors {
+			return fmt.Errorf("the metrics of %s lack the heap, goroutines or descriptors", s.name())
+		}
+		u.heapKiB = append(u.heapKiB, target/2/1024)
+		u.goroutines, u.descriptors = append(u.goroutines, goroutines), append(u.descriptors, descriptors)
+		return nil
+	})
 }
 
 // printTrend prints the growth in 60 rounds as a share of the mean.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -203,6 +204,11 @@ func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 		cancel()
 		sampler.Wait()
 	}
+}
+
+// profileHeap makes the server collect its garbage, and keeps the profile if profiles are wanted.
+func (f *fleet) profileHeap(ctx context.Context, name string) error {
+	return f.server.profile(ctx, "heap", filepath.Join(cmp.Or(f.profiles, f.serverDir), f.label+"-"+name+".pprof"))
 }
 
 // until repeats try until it succeeds. The pauses grow to a tenth of the time so far, so that asking adds little to the server's work.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -173,9 +172,14 @@ func (f *fleet) idle(ctx context.Context) error {
 
 func (f *fleet) memory(ctx context.Context) error {
 	f.serverKiB = f.server.kib("RssAnon")
-	if err := f.server.alive(); err != nil {
+	metrics, err := f.server.get(ctx, "/metrics")
+	if err != nil {
 		return err
 	}
+	goroutines, _ := valueOf(metrics, "go_goroutines")
+	stacks, _ := valueOf(metrics, "go_memstats_stack_inuse_bytes")
+	f.print("memory_goroutines", goroutines, "goroutines", noGoal)
+	f.print("memory_stacks_per_agent", stacks/1024/float64(f.size), "KiB", noGoal)
 	each := (f.serverKiB - f.emptyKiB) / float64(f.size)
 	f.print("memory_per_agent", each, "KiB", noGoal)
 	if f.bareKiB > 0 {
@@ -184,7 +188,7 @@ func (f *fleet) memory(ctx context.Context) error {
 	if f.profiles == "" {
 		return nil
 	}
-	return f.server.profile(ctx, "heap", filepath.Join(f.profiles, f.label+"-heap.pprof"))
+	return f.profileHeap(ctx, "heap")
 }
 
 // restart kills the server and starts it at once.
