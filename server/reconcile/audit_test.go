@@ -74,6 +74,7 @@ func (w *world) disturb(random *rand.Rand) {
 			s.Safety.MaxSurge = new(random.Uint32N(2))
 			if yes {
 				s.Files, s.MachineTtl = []*provisionrv1.File{{Path: "/etc/motd"}}, durationpb.New(5*time.Minute)
+				s.Firewall = &provisionrv1.Firewall{SshFrom: []string{"192.0.2.0/24"}}
 			}
 		})
 	case 1:

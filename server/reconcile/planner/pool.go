@@ -3,6 +3,9 @@ package planner
 import (
 	"slices"
 	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 // planPool plans one pool: first the machines of its stale slots, then its free slots, then repairs and rollouts.
@@ -52,11 +55,14 @@ func (p *planner) trackWitnesses(b *budget) {
 		if m := b.holders[s.row.GetHolder()]; p.live(m) {
 			now = witness{m.GetMetadata().GetName(), m.GetStatus().GetAgent().GetPoolGeneration()}
 		}
-		if now != s.witness {
-			p.countWitness(b, s.witness, -1)
+		switch before := s.witness; {
+		case now.id != before.id:
+			p.countWitness(b, before, -1)
 			p.countWitness(b, now, 1)
-			s.witness = now
+		case now.generation != before.generation: // See expectsOtherRules.
+			p.markSubjects(b, now, func(proof *provisionrv1.Proof) bool { return poolview.Objection(proof, nil) != nil })
 		}
+		s.witness = now
 	}
 	// A machine without any live peer is proven by itself.
 	if p.peers = b.peers; peers != b.peers && min(peers, b.peers) <= 1 {
@@ -67,14 +73,19 @@ func (p *planner) trackWitnesses(b *budget) {
 }
 
 func (p *planner) countWitness(b *budget, w witness, n int) {
-	if w.id == "" {
-		return
+	if w.id != "" {
+		b.peers += n
+		p.markSubjects(b, w, func(*provisionrv1.Proof) bool { return true })
 	}
-	if b.peers += n; len(b.stale) == len(b.ordered) {
+}
+
+// markSubjects makes the slots stale about whose holders a witness has a proof that matters.
+func (p *planner) markSubjects(b *budget, w witness, matters func(*provisionrv1.Proof) bool) {
+	if len(b.stale) == len(b.ordered) {
 		return
 	}
 	for proof := range p.Snapshot.ProofsBy(w.id) {
-		if subject := b.holders[proof.GetMachine()]; subject != nil {
+		if subject := b.holders[proof.GetMachine()]; subject != nil && matters(proof) {
 			b.mark(b.slots[subject.GetSpec().GetIndex()])
 		}
 	}
