@@ -42,7 +42,9 @@ func (f *fleet) churn(ctx context.Context) error {
 			if time.Now().After(due) {
 				late++
 			}
-			if err := errors.Join(sleep(ctx, time.Until(due)), f.profileHeap(ctx, fmt.Sprintf("heap-%03d", round))); err != nil {
+			// It takes two collections to empty the pools of buffers.
+			name := fmt.Sprintf("heap-%03d", round)
+			if err := errors.Join(sleep(ctx, time.Until(due)), f.profileHeap(ctx, "pooled-"+name), f.profileHeap(ctx, name)); err != nil {
 				return err
 			}
 			if err := u.sample(ctx, f.server); err != nil {
