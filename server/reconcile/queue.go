@@ -14,7 +14,8 @@ import (
 const (
 	// drainFor is how long the next plan is put off while the queue advances.
 	drainFor = time.Second
-	// maxPlanAge is how long after a plan has read the state its queued actions may start. It exceeds drainFor for the sake of slow plans.
+	// maxPlanAge is how long after the end of a plan its queued actions may start. Its own duration does not count: an overloaded
+	// server would drop its queue after each slow plan, and never catch up.
 	maxPlanAge = 5 * time.Second
 	// aheadPerCall is how many machines may wait for each of a provider's concurrent launch calls. It is large enough to keep the
 	// calls busy, and small enough that machines launch well before their deadline and few commit to a sold-out choice.
@@ -24,7 +25,7 @@ const (
 // queue holds the actions of the last plan that were over a concurrency limit, and start as others end. The next plan replaces it,
 // so it holds at most one action for each machine or slot.
 type queue struct {
-	// snapshot is the state that the plan read at planned.
+	// snapshot is the state that the plan read, and planned is when it ended.
 	snapshot *state.Snapshot
 	planned  time.Time
 	lanes    map[lane][]planner.Action

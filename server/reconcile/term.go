@@ -96,7 +96,7 @@ func (t *term) run(ctx context.Context) error {
 			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
 		}
 		t.pendingEvents = nil
-		t.queue = newQueue(snapshot, start)
+		t.queue = newQueue(snapshot, time.Now())
 		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
 		settled, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
 		if !ok {

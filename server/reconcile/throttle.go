@@ -9,7 +9,7 @@ const (
 	restPerPlan = 40
 	// restSaved is how much earlier rest counts, so that a few slow plans delay nothing.
 	restSaved = 10 * time.Second
-	// longRest limits the delay of a decision, unless plans take more than half of that.
+	// longRest limits the pause, and with it the delay of a decision.
 	longRest = 2 * time.Second
 )
 
@@ -28,5 +28,5 @@ func (t *throttle) restAfter(start, now time.Time, urgent bool) time.Duration {
 	if urgent {
 		owed = 0
 	}
-	return max(restBetweenPlans, 2*took, owed)
+	return max(restBetweenPlans, min(2*took, longRest), owed)
 }
