@@ -93,10 +93,9 @@ func (p *pusher) serveChanged(now time.Time) int {
 	sessions = slices.DeleteFunc(sessions, func(s *session) bool { return s == nil || !s.current })
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); everyone {
-		if full := now.Add(-namesBurst * time.Duration(len(sessions)) * namesEvery); p.paid.Before(full) {
-			p.paid = full
-		}
-		p.paid = p.paid.Add(time.Duration(sent) * namesEvery)
+		// Rounds that could not wait are not made up for: at most one is owed.
+		round := time.Duration(len(sessions)) * namesEvery
+		p.paid = now.Add(min(max(p.paid.Sub(now), -namesBurst*round)+time.Duration(sent)*namesEvery, round))
 	}
 	return len(sessions)
 }

@@ -131,3 +131,15 @@ func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
 	l.phase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
 	expect("to an older agent", "component desired ")
 }
+
+func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
+	l, p, _ := pusherOf(t)
+	now := time.Now()
+	for size := range uint32(20) {
+		l.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+		p.serveChanged(now)
+	}
+	if wait := p.paid.Sub(now); wait != 2*namesEvery {
+		t.Errorf("after 20 rounds to two sessions, the next waits %s", wait)
+	}
+}
