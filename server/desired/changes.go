@@ -2,6 +2,7 @@ package desired
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -48,7 +49,7 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 		tables |= w.Table
 		d.write(w)
 	}
-	if tables&(state.TableZones|state.TableClaims) != 0 && !d.all {
+	if (tables&state.TableZones != 0 || d.claims6) && !d.all {
 		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
 	}
 	others := d.all || len(d.pools) > 0 || tables&state.TableSecrets != 0
@@ -59,6 +60,8 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 // comparison gathers Changes.
 type comparison struct {
 	was, is *view
+	// claims6 is set if the claim of an IPv6 address was written, which may bring a reverse zone.
+	claims6 bool
 	Changes
 }
 
@@ -85,6 +88,7 @@ func (d *comparison) row(row any) {
 	case *provisionrv1.Machine:
 		d.machine(row.GetMetadata().GetName())
 	case *provisionrv1.AddressClaim:
+		d.claims6 = d.claims6 || strings.Contains(row.GetAddress(), ":")
 		if id := row.GetMachine(); id != "" {
 			d.machine(id)
 		}
