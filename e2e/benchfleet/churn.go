@@ -87,14 +87,15 @@ func (f *fleet) replaceAll(ctx context.Context, slots []slot) error {
 }
 
 // sample reads the server's metrics. The allocated heap would include the garbage of the profile and the scrape, so it takes the target
-// that the last collection has set. With GOGC at 100, half of that is the live heap and half of the stacks in use.
+// that the last collection has set. Without GOGC's share, that is the live heap and a part of the stacks in use.
 func (u *usage) sample(ctx context.Context, s *server) error {
 	return until(ctx, time.Second, func() error {
 		metrics, err := s.get(ctx, "/metrics")
 		if err != nil {
 			return err
 		}
-		if percent, _ := valueOf(metrics, "go_gc_gogc_percent"); percent != 100 {
+		percent, _ := valueOf(metrics, "go_gc_gogc_percent")
+		if percent > 100 {
 			return fmt.Errorf("GOGC is %v, as after a burst of work", percent)
 		}
 		target, hasTarget := valueOf(metrics, "go_memstats_next_gc_bytes")
@@ -103,7 +104,7 @@ func (u *usage) sample(ctx context.Context, s *server) error {
 		if !hasTarget || !hasGoroutines || !hasDescriptors {
 			return fmt.Errorf("the metrics of %s lack the heap, goroutines or descriptors", s.name())
 		}
-		u.heapKiB = append(u.heapKiB, target/2/1024)
+		u.heapKiB = append(u.heapKiB, target/(1+percent/100)/1024)
 		u.goroutines, u.descriptors = append(u.goroutines, goroutines), append(u.descriptors, descriptors)
 		return nil
 	})

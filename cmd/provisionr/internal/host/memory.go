@@ -8,11 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
+
 	"github.com/provisionr/provisionr/server"
 )
 
-// The server tunes the garbage collector in two ways. While it allocates fast, a small heap gets room to grow, because it would
-// otherwise be collected dozens of times a second. When it is quiet again, it returns the garbage of a start, a restore or a burst
+// The server tunes the garbage collector in three ways. While it allocates fast, a small heap gets room to grow, because it would
+// otherwise be collected dozens of times a second. A large heap, which is mostly idle connections, gets less than the usual.
+// When it is quiet again, it returns the garbage of a start, a restore or a burst
 // to the system: that is several times the live heap, and the runtime would keep it.
 const (
 	// quietBytes and busyBytes are allocations per second.
@@ -20,9 +24,17 @@ const (
 	// For busyFor after a busy second, the heap may grow by busyHeadroom bytes between collections. maxGOGC bounds the excess when
 	// the live heap grows between two samples.
 	busyFor, busyHeadroom, maxGOGC = 10 * time.Second, 128 << 20, 500
+	// A heap of more than largeHeap bytes may grow by that many, and at least by minGOGC percent.
+	largeHeap, minGOGC = 256 << 20, 50
 	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval.
 	minGarbage, releaseInterval = 16 << 20, time.Minute
 )
+
+// By default, gRPC takes a buffer of 1 MiB for any message above 32 KiB. Thousands of agents may be sent one at the same time.
+func init() {
+	pool, _ := mem.NewBinaryTieredBufferPool(8, 12, 14, 15, 16, 17, 18, 19, 20) // These powers of two are valid.
+	experimental.SetDefaultBufferPool(pool)
+}
 
 // serve runs a server until ctx ends.
 func serve(ctx context.Context, c server.Config) error {
@@ -64,7 +76,7 @@ type heapHistory struct {
 // sample takes the bytes allocated since the start and those that are live. It returns the GOGC to use, and whether to release memory.
 func (h *heapHistory) sample(now time.Time, allocated, live uint64) (percent uint64, release bool) {
 	rate := allocated - h.atSample
-	h.atSample, percent = allocated, 100
+	h.atSample, percent = allocated, min(max(100*largeHeap/max(live, 1), minGOGC), 100)
 	if rate >= busyBytes {
 		h.busy = now
 	}

@@ -43,7 +43,8 @@ func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 		{time.Second, busyBytes - 1, 32 << 20, 100},
 		{time.Second, busyBytes, 32 << 20, 400},
 		{time.Second, busyBytes, 0, maxGOGC},
-		{time.Second, busyBytes, 1 << 30, 100},
+		{time.Second, busyBytes, largeHeap, 100},
+		{time.Second, busyBytes, 1 << 30, minGOGC},
 		{time.Second, 0, 32 << 20, 400},
 		{busyFor, 0, 32 << 20, 100},
 	} {
