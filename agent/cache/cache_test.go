@@ -30,7 +30,9 @@ func encode(t testing.TB, m proto.Message) blob {
 // state returns a desired state whose pool has a variable of that value, with its components.
 func state(t testing.TB, value string) (*agentv1.Desired, []blob) {
 	t.Helper()
-	machine := encode(t, &agentv1.MachineComponent{MachineId: "m-a", Name: "p-1", Fqdn: "p-1.d", Domain: "d", Pool: "p", Zones: []string{"d", "10.in-addr.arpa"}})
+	machine := encode(t, &agentv1.MachineComponent{
+		MachineId: "m-a", Name: "p-1", Fqdn: "p-1.d", Domain: "d", Pool: "p", Zones: []string{"d", "10.in-addr.arpa"},
+	})
 	pool := encode(t, &agentv1.PoolComponent{Name: "p", Variables: map[string]string{"v": value}})
 	sum := sha256.Sum256([]byte(value))
 	return &agentv1.Desired{Hash: sum[:], PoolGeneration: 3, Components: []*agentv1.ComponentRef{

@@ -112,8 +112,8 @@ func TestSharedCachesHaveOneCopy(t *testing.T) {
 func BenchmarkPeersChange(b *testing.B) {
 	members := make([]*agentv1.Member, 10_000)
 	at := func(i, net int) *agentv1.Member {
-		name := fmt.Sprint("p-", i+1)
-		return &agentv1.Member{Name: name, Fqdn: name + ".d", Index: uint32(i + 1), Address: fmt.Sprintf("10.%d.%d.%d", net, i/256, i%256), Ready: true}
+		name, address := fmt.Sprint("p-", i+1), fmt.Sprintf("10.%d.%d.%d", net, i/256, i%256)
+		return &agentv1.Member{Name: name, Fqdn: name + ".d", Index: uint32(i + 1), Address: address, Ready: true}
 	}
 	for i := range members {
 		members[i] = at(i, 0)

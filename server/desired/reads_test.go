@@ -14,7 +14,8 @@ import (
 // seat writes a slot with a ready machine at an address.
 func seat(t *testing.T, store *state.Store, pool string, index uint32, address string) {
 	id, name := machineID(pool, index), fmt.Sprint(pool, "-", index)
-	rows(t, store, &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: pool, Index: index, Holder: id, Fqdn: name + ".provisionr.internal"},
+	fqdn := name + ".provisionr.internal"
+	rows(t, store, &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: pool, Index: index, Holder: id, Fqdn: fqdn},
 		parse(t, fmt.Sprintf(`metadata { name: %q } spec { pool: %q index: %d slot: %q network: "n" } status { phase: PHASE_READY address: %q }`,
 			id, pool, index, name, address), &provisionrv1.Machine{}))
 }

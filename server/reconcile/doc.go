@@ -19,7 +19,8 @@
 //   - A pool's firewall group is in place before its first machine is launched, and outlives its last one.
 //   - A plan has exactly the actions of one over all machines, and there is none while nothing changes in a healthy cluster.
 //   - Whatever deletes, interrupts or spends from a budget starts only from a fresh plan. Other actions that are over a concurrency
-//     limit wait in a queue, for five seconds at most and only while the records of their pool and machine stay as they were.
+//     limit wait in a queue, for five seconds after the plan at most, and only while the records of their pool and machine stay
+//     as they were.
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no
 //     call of a deposed leader takes effect more than [planner.LaunchTimeout] after the new leader's first decision.
 package reconcile

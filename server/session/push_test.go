@@ -136,7 +136,8 @@ func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
 	l, p, _ := pusherOf(t)
 	now := time.Now()
 	for size := range uint32(20) {
-		l.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+		debian := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
+		l.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: debian})))
 		p.serveChanged(now)
 	}
 	if wait := p.paid.Sub(now); wait != 2*namesEvery {

@@ -42,7 +42,7 @@ func ServerOptions(c TransportConfig) []grpc.ServerOption {
 		grpc.Creds(&admission{credentials.NewTLS(c.TLS), make(chan struct{}, c.MaxHandshakes), c.HandshakeTimeout}),
 		grpc.ConnectionTimeout(2 * c.HandshakeTimeout),
 		// A connection has a write buffer only while it writes.
-		grpc.ReadBufferSize(0), grpc.WriteBufferSize(32<<10),
+		grpc.ReadBufferSize(0), grpc.WriteBufferSize(32 << 10),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window), grpc.MaxConcurrentStreams(8),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxHeaderListSize(16 << 10),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: c.Keepalive, Timeout: 10 * time.Second}),
