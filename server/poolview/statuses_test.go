@@ -36,7 +36,7 @@ func randomStatus(random *rand.Rand, times int) *status {
 	if troubled() {
 		st.Agent = &provisionrv1.AgentStatus{Message: text}
 	}
-	if troubled() && troubled() {
+	if troubled() && random.IntN(4) == 0 {
 		st.Hold = &provisionrv1.Hold{Reason: text}
 	}
 	return st
