@@ -1,6 +1,7 @@
 package cache_test
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -65,6 +66,15 @@ func TestNamesAreSavedLater(t *testing.T) {
 	files, _ := filepath.Glob(filepath.Join(dir, "components", "*"))
 	if got := onDisk(t, dir); got != "[10.0.0.2]" || len(files) != 4 {
 		t.Errorf("after it: %s on disk in %d files", got, len(files))
+	}
+}
+
+func TestEachChangeOfMembersIsANewRevision(t *testing.T) {
+	c := open(t, t.TempDir())
+	fill(t, c, "one")
+	decoded, first, second := c.Load(), update(t, c, put("10.0.0.1")), update(t, c, put("10.0.0.2"))
+	if bytes.Equal(decoded.Revision, first.Revision) || bytes.Equal(first.Revision, second.Revision) {
+		t.Error("the agent would take a state with other members for the one that it has")
 	}
 }
 

@@ -2,9 +2,6 @@ package desired
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
-	"maps"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -74,8 +71,9 @@ func (dec Decoder) Decode(earlier *State, d *agentv1.Desired) (*State, error) {
 		}
 	}
 	s := &State{Hash: d.Hash, PoolGeneration: d.PoolGeneration, Wait: d.Wait, Hold: d.Hold, rosters: map[string]*roster.Roster{}}
-	refs := map[string][]*agentv1.ComponentRef{}
+	revision, refs := sha256.New(), map[string][]*agentv1.ComponentRef{}
 	for _, ref := range d.Components {
+		revision.Write(append(append([]byte(ref.Name), 0), ref.Hash...))
 		if pool, ok := roster.PoolOf(ref.Name); ok {
 			refs[pool] = append(refs[pool], ref)
 		} else {
@@ -88,22 +86,19 @@ func (dec Decoder) Decode(earlier *State, d *agentv1.Desired) (*State, error) {
 			return nil, err
 		}
 	}
-	s.index()
+	s.Revision, s.Members = revision.Sum(nil), membersOf(s.rosters)
 	if err := dec.decodeSettings(s); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
-// index sets Members and Revision.
-func (s *State) index() {
-	s.Members, s.Revision = make(map[string][]*agentv1.Member, len(s.rosters)), nil
-	for _, pool := range slices.Sorted(maps.Keys(s.rosters)) {
-		s.Members[pool], s.Revision = s.rosters[pool].Members, binary.BigEndian.AppendUint64(s.Revision, s.rosters[pool].Digest)
+func membersOf(rosters map[string]*roster.Roster) map[string][]*agentv1.Member {
+	members := make(map[string][]*agentv1.Member, len(rosters))
+	for pool, r := range rosters {
+		members[pool] = r.Members
 	}
-	for _, ref := range s.settings {
-		s.Revision = append(s.Revision, ref.Hash...)
-	}
+	return members
 }
 
 // decodeSettings decodes the machine, the pool and the VPN into s, and validates them.

@@ -18,7 +18,8 @@ import (
 type State struct {
 	// Hash identifies the state to converge to. The server leaves out the readiness of members, and those that the machine does not read.
 	Hash []byte
-	// Revision identifies all components. A new Revision with the same Hash changes only DNS answers.
+	// Revision is the SHA-256 of all components' names and hashes, or of the previous revision and an update's changes. A new
+	// Revision with the same Hash changes only DNS answers.
 	Revision []byte
 	// PoolGeneration is the generation of the pool that the state was compiled from.
 	PoolGeneration uint64

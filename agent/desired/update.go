@@ -2,6 +2,8 @@ package desired
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"maps"
 	"slices"
 
@@ -18,7 +20,9 @@ func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 	if len(u.Hash) > 0 {
 		s.Hash = u.Hash
 	}
+	changes := slices.Clone(s.Revision)
 	for _, m := range u.Members {
+		changes = binary.BigEndian.AppendUint64(changes, m.Digest)
 		r, err := dec.Shelf.Update(cmp.Or(s.rosters[m.Pool], &roster.Roster{Pool: m.Pool}), m, validateMembers)
 		if err != nil {
 			return nil, err
@@ -32,9 +36,12 @@ func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 		if at < 0 {
 			return nil, errs.New(errs.Invalid, "cannot update component %q: there is none", ref.Name)
 		}
-		s.settings[at] = ref
+		s.settings[at], changes = ref, append(changes, ref.Hash...)
 	}
-	s.index()
+	if len(u.Members)+len(u.Components) > 0 {
+		revision := sha256.Sum256(changes)
+		s.Revision, s.Members = revision[:], membersOf(s.rosters)
+	}
 	err := Check(&agentv1.Desired{Hash: s.Hash, Components: s.settings})
 	if err == nil && len(u.Components) > 0 {
 		err = dec.decodeSettings(&s)

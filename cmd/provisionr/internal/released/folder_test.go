@@ -136,9 +136,8 @@ func stateOf(t *testing.T, dir string) string {
 
 var columns = regexp.MustCompile(` {3,}`)
 
-// changeable matches the fields of JSON that must stay filled but may change: sentences for people, the position in the log, and
-// the revision by which an agent tells states apart in memory.
-var changeable = regexp.MustCompile(`(\.(message|reason|next|effect|outlook\[\d+\])|^\.version\.index|^\.Revision)$`)
+// changeable matches the fields of JSON that must stay filled but may change: sentences for people, and the position in the log.
+var changeable = regexp.MustCompile(`(\.(message|reason|next|effect|outlook\[\d+\])|^\.version\.index)$`)
 
 // printed adds what a command printed: every value of JSON, else the first line, which has the columns of a table.
 func (s surface) printed(t *testing.T, thing, text string) {
