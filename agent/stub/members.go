@@ -2,7 +2,6 @@ package stub
 
 import (
 	"cmp"
-	"iter"
 	"math"
 	"net/netip"
 	"slices"
@@ -12,30 +11,6 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
-
-// changed yields the old and the new version of each member that differs for DNS. One of them is nil if the member came or went.
-func changed(before, after []*agentv1.Member) iter.Seq2[*agentv1.Member, *agentv1.Member] {
-	return func(yield func(was, is *agentv1.Member) bool) {
-		for i, j := 0, 0; i < len(before) || j < len(after); {
-			var was, is *agentv1.Member
-			switch {
-			case i < len(before) && j < len(after) && before[i] == after[j]:
-				i, j = i+1, j+1
-				continue
-			case j == len(after) || i < len(before) && before[i].GetIndex() < after[j].GetIndex():
-				was, i = before[i], i+1
-			case i == len(before) || before[i].GetIndex() > after[j].GetIndex():
-				is, j = after[j], j+1
-			default:
-				was, is, i, j = before[i], after[j], i+1, j+1
-			}
-			same := sameNames(was, is) && was.GetName() == is.GetName() && was.GetReady() == is.GetReady()
-			if !same && !yield(was, is) {
-				return
-			}
-		}
-	}
-}
 
 func sameNames(a, b *agentv1.Member) bool {
 	return a.GetFqdn() == b.GetFqdn() && a.GetAddress() == b.GetAddress() && slices.Equal(a.GetFurtherAddresses(), b.GetFurtherAddresses())

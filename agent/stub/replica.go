@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/dnsserver/zone"
+	"github.com/provisionr/provisionr/internal/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -72,11 +73,13 @@ func (r *replica) advance(state *desired.State) (*replica, error) {
 	for _, pool := range slices.Compact(pools) {
 		sharers := r.sharers[pool]
 		candidates := slices.Clone(sharers)
-		for was, is := range changed(r.state.Members[pool], state.Members[pool]) {
+		for was, is := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
 			if !sameNames(was, is) {
 				if err := errors.Join(gone.addMember(was), come.addMember(is)); err != nil {
 					return nil, err
 				}
+			} else if was.GetName() == is.GetName() && was.GetReady() == is.GetReady() {
+				continue // Nothing differs for DNS.
 			}
 			if shares(was, sharers) {
 				candidates = slices.DeleteFunc(candidates, func(m *agentv1.Member) bool { return m.GetName() == was.GetName() })

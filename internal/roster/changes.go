@@ -2,6 +2,7 @@ package roster
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 
@@ -10,22 +11,34 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Pairs yields the old and the new member of each slot for which two sorted lists do not share one. Either is nil if the slot came or went.
+func Pairs(before, after []*agentv1.Member) iter.Seq2[*agentv1.Member, *agentv1.Member] {
+	return func(yield func(was, is *agentv1.Member) bool) {
+		for i, j := 0, 0; i < len(before) || j < len(after); {
+			var was, is *agentv1.Member
+			switch {
+			case i < len(before) && j < len(after) && before[i] == after[j]:
+				i, j = i+1, j+1
+				continue
+			case j == len(after) || i < len(before) && before[i].GetIndex() < after[j].GetIndex():
+				was, i = before[i], i+1
+			case i == len(before) || before[i].GetIndex() > after[j].GetIndex():
+				is, j = after[j], j+1
+			default:
+				was, is, i, j = before[i], after[j], i+1, j+1
+			}
+			if !yield(was, is) {
+				return
+			}
+		}
+	}
+}
+
 // Diff returns what turns one sorted list of members into another. named reports whether that touches a member with an address.
 func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool) {
 	c = &agentv1.MemberChanges{}
-	for len(before) > 0 || len(after) > 0 {
-		var was, is *agentv1.Member
+	for was, is := range Pairs(before, after) {
 		switch {
-		case len(after) == 0 || len(before) > 0 && before[0] != after[0] && before[0].Index < after[0].Index:
-			was, before = before[0], before[1:]
-		case len(before) == 0 || before[0] != after[0] && before[0].Index > after[0].Index:
-			is, after = after[0], after[1:]
-		default:
-			was, is, before, after = before[0], after[0], before[1:], after[1:]
-		}
-		switch {
-		case was == is:
-			continue
 		case is == nil:
 			c.Removed = append(c.Removed, was.Index)
 		case was == nil || !proto.Equal(withReady(was, is.Ready), is):
