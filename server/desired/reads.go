@@ -72,8 +72,11 @@ func (r reads) of(members *roster.Roster, pool, cidr string) (some []*agentv1.Me
 	if r.dialed[members.Pool] {
 		some = slices.Clone(roster.Dialed(members.Members))
 	}
+	if len(r.slots) == 0 {
+		return some, false
+	}
 	for _, m := range members.Members {
-		if len(r.slots) > 0 && r.slots[m.Name] {
+		if r.slots[m.Name] {
 			some = append(some, m)
 		}
 	}

@@ -139,7 +139,8 @@ func (v *view) compile(machineID string) (*State, error) {
 
 // common joins a pool's component with the membership and the VPN nodes that its machines need.
 func (v *view) common(pool *provisionrv1.Pool, cidr string, cached cachedPool) (*common, error) {
-	c, name := &common{settings: []roster.Part{cached.part}}, pool.GetMetadata().GetName()
+	c := &common{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
+	name := pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
 		nodes, err := v.vpn(pool)
 		if err != nil {
@@ -154,11 +155,10 @@ func (v *view) common(pool *provisionrv1.Pool, cidr string, cached cachedPool) (
 		}
 		c.rosters = append(c.rosters, r)
 	}
-	if old := cached.common; old != nil && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) &&
-		old.narrow == (v.s.FeatureLevel() >= state.LevelMembers) {
+	old := cached.common
+	if old != nil && old.narrow == c.narrow && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) {
 		return old, nil
 	}
-	c.narrow = v.s.FeatureLevel() >= state.LevelMembers
 	wanted := slices.Clone(c.settings)
 	var selected []*agentv1.Member
 	for _, r := range c.rosters {
