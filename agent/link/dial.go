@@ -91,13 +91,3 @@ func retryDelay(failures int) time.Duration {
 	}
 	return d/2 + rand.N(d/2)
 }
-
-// sleep waits, or reports false when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

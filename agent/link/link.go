@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/identity"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -102,7 +103,7 @@ func (l *Link) Run(ctx context.Context) error {
 			reported = text
 			l.Logger.Warn("no session with a server", "error", err, "hint", errs.HintOf(err), "lasted", lasted.Round(time.Millisecond))
 		}
-		if !sleep(ctx, retryDelay(failures)) {
+		if !times.Sleep(ctx, retryDelay(failures)) {
 			break
 		}
 	}

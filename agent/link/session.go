@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/internal/version"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -139,7 +140,7 @@ func (s *session) keepRenewed(ctx context.Context, client agentv1.AgentServiceCl
 		if failures > 0 {
 			in = max(in, retryDelay(failures+3))
 		}
-		if !sleep(ctx, in) {
+		if !times.Sleep(ctx, in) {
 			return
 		}
 		if err := s.renew(ctx, client); err == nil {

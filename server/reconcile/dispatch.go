@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
@@ -11,11 +12,6 @@ import (
 // may wait; the rest are planned again later. It returns wake, or the time of the next retry if that is earlier.
 func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
-	later := func(at time.Time) {
-		if wake.IsZero() || at.Before(wake) {
-			wake = at
-		}
-	}
 	for _, a := range actions {
 		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
 			t.queue.countAhead(a)
@@ -37,7 +33,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			continue
 		}
 		if at := t.retries[retryKey(a)].at; at.After(now) {
-			later(at)
+			wake = times.Earliest(wake, at)
 			continue
 		}
 		if !mayWait(a) && t.unqueued >= maxInFlight {
@@ -55,7 +51,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 		}
 		bound, pausedUntil := t.boundOf(a)
 		if pausedUntil.After(now) {
-			later(pausedUntil)
+			wake = times.Earliest(wake, pausedUntil)
 			continue
 		}
 		switch {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/tasklog"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -66,7 +67,7 @@ func (l *Logs) Run(ctx context.Context) error {
 			}
 		})
 	}
-	for l.prune(); sleep(ctx, pruneInterval); {
+	for l.prune(); times.Sleep(ctx, pruneInterval); {
 		l.prune()
 	}
 	return nil
@@ -145,15 +146,5 @@ func (l *Logs) prune() {
 	}
 	if err := l.config.Copies.prune(exists, maxBytes-pruneAfter); err != nil {
 		l.config.Logger.Warn("cannot delete old output of commands", "error", err)
-	}
-}
-
-// sleep waits for d, and reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

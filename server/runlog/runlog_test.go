@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/tasklog"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -124,7 +125,7 @@ func (s *scene) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.A
 		defer s.mu.Unlock()
 		s.open--
 	}()
-	for end := time.Now().Add(ask.GetReadOutput().GetWait().AsDuration()); sleep(ctx, 10*time.Millisecond); {
+	for end := time.Now().Add(ask.GetReadOutput().GetWait().AsDuration()); times.Sleep(ctx, 10*time.Millisecond); {
 		part, err := s.agent.Read(ask.GetReadOutput())
 		if !hangs && (len(part.GetChunks()) > 0 || time.Now().After(end)) {
 			return &agentv1.Answer{Kind: &agentv1.Answer_Output{Output: part}}, err

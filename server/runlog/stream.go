@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -170,7 +171,7 @@ func (s *stream) sendCommand(ctx context.Context, c command, tail uint64) error 
 				failingSince = time.Now()
 			}
 			mayPass := errs.Is(unread, errs.Unavailable) && time.Since(c.result.GetEnded().AsTime()) < recent
-			if s.req.GetFollow() && mayPass && time.Since(failingSince) < patience && sleep(ctx, pollInterval) {
+			if s.req.GetFollow() && mayPass && time.Since(failingSince) < patience && times.Sleep(ctx, pollInterval) {
 				continue
 			}
 			last = s.remains(ctx, c, offset, unread)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -62,7 +63,7 @@ func (w *world) HasSession(id string) bool {
 }
 
 func (w *world) Verify(ctx context.Context, id string) error {
-	if !sleep(ctx, w.Tick+time.Millisecond) || !w.HasSession(id) { // Agents report once a tick.
+	if !times.Sleep(ctx, w.Tick+time.Millisecond) || !w.HasSession(id) { // Agents report once a tick.
 		return errs.New(errs.Unavailable, "no session")
 	}
 	return nil

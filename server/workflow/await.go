@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
@@ -76,7 +77,7 @@ func (x *executor) await(ctx context.Context, obstacle func() string) outcome {
 			return outcome{}
 		}
 		x.report(ctx, outcome{problem: clip(problem)})
-		if !sleep(ctx, retryInterval) {
+		if !times.Sleep(ctx, retryInterval) {
 			return outcome{}
 		}
 	}
@@ -114,7 +115,7 @@ func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
 			return problem
 		}
 		x.report(ctx, outcome{problem: "must stay ready for " + a.soak.String()})
-		for end := time.Now().Add(a.soak); time.Now().Before(end) && sleep(ctx, retryInterval); {
+		for end := time.Now().Add(a.soak); time.Now().Before(end) && times.Sleep(ctx, retryInterval); {
 			if problem := a.unready(x); problem != "" {
 				return problem
 			}
@@ -167,7 +168,7 @@ func (f findLast) execute(ctx context.Context, x *executor) outcome {
 	answers := parallel(f.among, func(m *provisionrv1.MachineRun) bool {
 		for { // Agents take a moment to reconnect after a server has failed.
 			answer, err := x.ask(ctx, m.GetId(), askTimeout, ask)
-			if err == nil || time.Now().After(giveUp) || !sleep(ctx, retryInterval) {
+			if err == nil || time.Now().After(giveUp) || !times.Sleep(ctx, retryInterval) {
 				return answer.GetExamination().GetLast()
 			}
 		}

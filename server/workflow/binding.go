@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -53,7 +54,7 @@ func (watchPlan) execute(ctx context.Context, x *executor) outcome {
 			return outcomeOf(err)
 		}
 		x.report(ctx, outcome{review: &review{plan: plan}})
-		sleep(ctx, redraftAtMost)
+		times.Sleep(ctx, redraftAtMost)
 		select {
 		case <-changed:
 		case <-time.After(redraftAtLeast):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/mask"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -75,7 +76,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 		case !sent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
 			return outcome{problem: "unreachable: its agent is not connected"}
 		}
-		sleep(ctx, retryInterval)
+		times.Sleep(ctx, retryInterval)
 	}
 	return outcome{}
 }

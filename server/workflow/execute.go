@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -56,7 +57,7 @@ func transient(err error) bool { return errs.Is(err, errs.Unavailable) || errs.I
 func persist(ctx context.Context, call func() error) error {
 	for {
 		err := call()
-		if !transient(err) || !sleep(ctx, retryInterval) {
+		if !transient(err) || !times.Sleep(ctx, retryInterval) {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -98,13 +99,13 @@ func (l *Loop) Run(ctx context.Context) error {
 		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TablePools, state.TableEvents)
 		machines := t.Store.Watch(state.TableMachines, state.TableSlots)
 		var timeout <-chan time.Time
-		if wake := earliest(t.advanceRuns(ctx), t.fireTriggers(ctx)); !wake.IsZero() {
+		if wake := times.Earliest(t.advanceRuns(ctx), t.fireTriggers(ctx)); !wake.IsZero() {
 			timeout = time.After(time.Until(wake))
 		}
 		if !hasActiveRuns(t.Store.Read()) {
 			machines = nil // Triggers follow events and the clock.
 		}
-		sleep(ctx, passInterval)
+		times.Sleep(ctx, passInterval)
 		select {
 		case <-changed:
 		case <-machines:
@@ -139,12 +140,12 @@ func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
 		for _, o := range p.operations {
 			wanted[o.id] = o
 		}
-		wake = earliest(wake, p.wake)
+		wake = times.Earliest(wake, p.wake)
 		if p.change == nil {
 			continue
 		}
 		if err := t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: p.change}}); err != nil {
-			wake = earliest(wake, v.now.Add(retryInterval))
+			wake = times.Earliest(wake, v.now.Add(retryInterval))
 			if ctx.Err() == nil && !errs.Is(err, errs.Conflict) { // A conflict only means that the plan was stale.
 				t.Logger.Warn("cannot advance a run", "run", p.change.GetRun(), "error", err)
 			}
@@ -182,15 +183,5 @@ func (t *term) dispatch(ctx context.Context, wanted map[string]operation) {
 			out.done = true
 			x.report(ctx, out)
 		})
-	}
-}
-
-// sleep waits for d, and reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

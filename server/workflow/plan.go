@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -85,18 +86,10 @@ func (p *planner) after(d time.Duration) *timestamppb.Timestamp { return timesta
 // due reports whether t has come. If not, the run is planned again at t.
 func (p *planner) due(t time.Time) bool {
 	if t.After(p.now) {
-		p.wake = earliest(p.wake, t)
+		p.wake = times.Earliest(p.wake, t)
 		return false
 	}
 	return true
-}
-
-// earliest returns the earlier of two times, where zero means never.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // editRun returns the change to commit, creating it on first use.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 const (
@@ -146,7 +147,7 @@ func (c *rundeckClient) start(ctx context.Context) error {
 
 // find sets id to the execution that carries the operation's key, if there is one.
 func (c *rundeckClient) find(ctx context.Context) error {
-	if !sleep(ctx, rundeckInFlight) {
+	if !times.Sleep(ctx, rundeckInFlight) {
 		return ctx.Err()
 	}
 	// Whether running executions sort first or last in the full list depends on Rundeck's database.
@@ -184,7 +185,7 @@ func (c *rundeckClient) pollExecution(ctx context.Context) outcome {
 			out.problem, logged = e.String(), time.Now()
 		}
 		c.x.report(ctx, out)
-		if !sleep(ctx, rundeckPoll) {
+		if !times.Sleep(ctx, rundeckPoll) {
 			return out
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -61,7 +62,7 @@ func (w *world) serveRundeck(faults rundeckFaults) *fakeRundeck {
 			f.mu.Lock()
 			body := handle(r, id)
 			f.mu.Unlock()
-			if strings.HasSuffix(pattern, "/run") && (!sleep(r.Context(), f.slow) || f.lost) || body == nil {
+			if strings.HasSuffix(pattern, "/run") && (!times.Sleep(r.Context(), f.slow) || f.lost) || body == nil {
 				return
 			}
 			_ = json.NewEncoder(out).Encode(body)

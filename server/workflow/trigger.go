@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -35,7 +36,7 @@ func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
 // NextRun returns the first scheduled time of a workflow after the given one that is not suspended, or zero if there is none.
 func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
 	for _, s := range schedules(w) {
-		next = earliest(next, triggerstate.Next(w, s, after))
+		next = times.Earliest(next, triggerstate.Next(w, s, after))
 	}
 	return next
 }
@@ -74,12 +75,12 @@ func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
 			due, missed := scheduleFirings(s, w, now)
 			firings, cursor.Missed, cursor.Time = append(firings, due...), missed, timestamppb.New(now)
 		} else if len(firings) == 0 {
-			wake = earliest(wake, next)
+			wake = times.Earliest(wake, next)
 			continue
 		}
 		if err := t.fire(ctx, s, w, firings, cursor); err != nil {
 			t.Logger.Debug("a trigger has to wait", "workflow", name, "error", err)
-			wake = earliest(wake, now.Add(retryInterval))
+			wake = times.Earliest(wake, now.Add(retryInterval))
 		}
 	}
 	t.scanned = scanned

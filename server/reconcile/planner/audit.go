@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
 )
 
 // clone returns a memory whose entries for machines are its own.
@@ -26,7 +28,7 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome) {
 	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
 		t.Audit(fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
-	if !sooner(got.Wake, wake).Equal(got.Wake) {
+	if !times.Earliest(got.Wake, wake).Equal(got.Wake) {
 		t.Audit(fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
 	}
 	if len(t.Machines) != len(mem.Machines) || !maps.Equal(t.Presence, mem.Presence) {

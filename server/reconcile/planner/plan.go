@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -113,16 +114,8 @@ func (p *planner) due(t time.Time) bool {
 	if !t.After(p.now) {
 		return true
 	}
-	p.wake = sooner(p.wake, t)
+	p.wake = times.Earliest(p.wake, t)
 	return false
-}
-
-// sooner returns the earlier of two times, where zero means never.
-func sooner(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
 }
 
 // passed is due for a timestamp that may be unset.

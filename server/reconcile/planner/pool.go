@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 )
@@ -35,7 +36,7 @@ func (p *planner) planPool(b *budget) {
 	}
 	p.endRound(b)
 	b.active, b.wake = len(p.actions) > before, p.wake
-	p.wake = sooner(others, sooner(b.wake, b.slotsWake))
+	p.wake = times.Earliest(others, times.Earliest(b.wake, b.slotsWake))
 }
 
 // planning runs a step that concerns one slot, and credits the slot with its actions and with the times that it waits for.
@@ -135,11 +136,11 @@ func (b *budget) countLeavers(s *slot) {
 func (p *planner) endRound(b *budget) {
 	b.stale = slices.DeleteFunc(b.stale, func(s *slot) bool {
 		if s.restless || p.looksAround(b, s) {
-			p.wake = sooner(p.wake, s.wake)
+			p.wake = times.Earliest(p.wake, s.wake)
 			return false
 		}
 		p.planning(s, func() { s.unsettled = s.unsettled && !p.calm(b, s) })
-		s.stale, s.hash, b.slotsWake = false, s.desiredHash(p.View), sooner(b.slotsWake, s.wake)
+		s.stale, s.hash, b.slotsWake = false, s.desiredHash(p.View), times.Earliest(b.slotsWake, s.wake)
 		return true
 	})
 	b.unsettled = slices.DeleteFunc(b.unsettled, func(s *slot) bool { return !s.unsettled })

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -70,7 +71,7 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 		}
 		b.markDue(now)
 		if len(b.stale) == 0 && !b.active && (b.wake.IsZero() || b.wake.After(now)) {
-			out.Wake = sooner(out.Wake, sooner(b.wake, b.slotsWake))
+			out.Wake = times.Earliest(out.Wake, times.Earliest(b.wake, b.slotsWake))
 			continue
 		}
 		if b.read(v.Snapshot); !b.needsAll && b.mayEnd() {
@@ -90,7 +91,7 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 			delete(t.pools, b.name)
 		}
 	}
-	return Outcome{Actions: actions, Wake: sooner(out.Wake, wake), Pools: len(pools), Slots: p.slots}
+	return Outcome{Actions: actions, Wake: times.Earliest(out.Wake, wake), Pools: len(pools), Slots: p.slots}
 }
 
 // ObserveSessions takes the machines whose agents have a session, and reports whether that is news. complete is false if a member has
@@ -300,7 +301,7 @@ func (b *budget) markDue(now time.Time) {
 		switch {
 		case s.stale, s.wake.IsZero():
 		case s.wake.After(now):
-			b.slotsWake = sooner(b.slotsWake, s.wake)
+			b.slotsWake = times.Earliest(b.slotsWake, s.wake)
 		default:
 			b.mark(s)
 		}
