@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -44,7 +45,7 @@ func TestConformance(t *testing.T) {
 		},
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1},
-			Spec:     &provisionrv1.NetworkSpec{Cidr: "10.213.200.0/24", Provider: "local", Managed: true},
+			Spec:     &provisionrv1.NetworkSpec{Cidr: porttest.ReserveSubnet(t).CIDR(), Provider: "local", Managed: true},
 		},
 		Typos: []providertest.Typo{
 			{Name: "a release", Change: func(w *provisionrv1.Wish) { w.Os.Release = "21" }, Nearest: rootfs.Default().Number},

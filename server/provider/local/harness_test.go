@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -34,18 +35,9 @@ type stage struct {
 // bootLimit is for a machine in an emulated one. A boot takes two seconds.
 const bootLimit = 5 * time.Minute
 
-// third is the third byte of the test networks, from another range than the default network's.
-var third struct {
-	sync.Mutex
-	n int
-}
-
 func newStage(t *testing.T) *stage {
 	t.Helper()
-	third.Lock()
-	third.n++
-	prefix := netip.MustParsePrefix(fmt.Sprintf("10.213.%d.0/24", third.n))
-	third.Unlock()
+	prefix := netip.MustParsePrefix(porttest.ReserveSubnet(t).CIDR())
 	id := "t-" + strings.ToLower(rand.Text()[:10])
 	dir, err := os.MkdirTemp("/var/tmp", "provisionr-test-")
 	if err != nil {

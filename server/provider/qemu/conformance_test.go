@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -45,7 +46,7 @@ func TestConformance(t *testing.T) {
 		},
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "vms", Generation: 1},
-			Spec:     &provisionrv1.NetworkSpec{Cidr: "10.216.200.0/24", Provider: "qemu", Managed: true},
+			Spec:     &provisionrv1.NetworkSpec{Cidr: porttest.ReserveSubnet(t).CIDR(), Provider: "qemu", Managed: true},
 		},
 		// The suite needs processes, not what runs in them.
 		Wish: &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Cpus: 1, MemoryMib: 128}},

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/porttest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
@@ -37,12 +38,6 @@ type stand struct {
 	prefix  netip.Prefix
 }
 
-// third is the third byte of the test networks, from another range than the default network's and other tests'.
-var third struct {
-	sync.Mutex
-	n int
-}
-
 // newStand returns one with the distribution's image.
 func newStand(t *testing.T) *stand {
 	t.Helper()
@@ -56,10 +51,7 @@ func newStand(t *testing.T) *stand {
 // bareStand is for machines that boot from images of their own.
 func bareStand(t *testing.T) *stand {
 	t.Helper()
-	third.Lock()
-	third.n++
-	prefix := netip.MustParsePrefix(fmt.Sprintf("10.216.%d.0/24", third.n))
-	third.Unlock()
+	prefix := netip.MustParsePrefix(porttest.ReserveSubnet(t).CIDR())
 	dir, err := os.MkdirTemp("/var/tmp", "provisionr-test-")
 	if err != nil {
 		t.Fatal(err)
