@@ -25,6 +25,8 @@ type Changes struct {
 	all   bool
 	pools map[string]bool
 	slots map[slotKey]string
+	// deleted are the ids among Machines that have no record any more.
+	deleted []string
 }
 
 // slotKey is the place of the slot with a name.
@@ -36,7 +38,7 @@ type slotKey struct {
 // Changes compares two snapshots, at a cost that grows with what was written between them.
 func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 	d := comparison{
-		was: &view{s: before, newest: c.Newest}, is: &view{s: after, newest: c.Newest},
+		was: &view{s: before, newest: c.Newest}, is: &view{s: after, newest: c.Newest}, compared: map[string]bool{},
 		Changes: Changes{Machines: map[string]bool{}, pools: map[string]bool{}, slots: map[slotKey]string{}},
 	}
 	writes, known := after.Diff(before.Mark())
@@ -60,6 +62,8 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 // comparison gathers Changes.
 type comparison struct {
 	was, is *view
+	// compared holds the machines that [comparison.machine] has seen.
+	compared map[string]bool
 	// claims6 is set if the claim of an IPv6 address was written, which may bring a reverse zone.
 	claims6 bool
 	Changes
@@ -114,17 +118,23 @@ func (d *comparison) pool(name string) {
 	}
 	d.pools[name] = true
 	for m := range d.is.s.MachinesOf(name) {
-		d.machine(m.GetMetadata().GetName())
+		// The pool's members are read anew anyway, so only a node of a VPN is worth comparing.
+		if d.Machines[m.GetMetadata().GetName()] = true; m.GetStatus().GetVpnAddress() != "" {
+			d.machine(m.GetMetadata().GetName())
+		}
 	}
 }
 
 // machine notes a machine, and the components in which others see it if they would show it differently.
 func (d *comparison) machine(id string) {
-	if d.Machines[id] {
+	if d.compared[id] {
 		return
 	}
-	d.Machines[id] = true
+	d.Machines[id], d.compared[id] = true, true
 	was, is := d.was.s.Machine(id), d.is.s.Machine(id)
+	if is == nil {
+		d.deleted = append(d.deleted, id)
+	}
 	node := d.is.vpnNode(is)
 	chosen := node.GetRelay() || node.GetGateway()
 	sameVpn := was.GetStatus().GetVpn() == is.GetStatus().GetVpn()

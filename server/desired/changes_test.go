@@ -175,6 +175,11 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 					}
 				}
 			}
+			for id := range kept.view.states {
+				if kept.view.s.Machine(id) == nil {
+					t.Fatalf("seed %d, step %d: the state of the deleted %s is kept", seed, step, id)
+				}
+			}
 			last = s
 		}
 	}
@@ -196,6 +201,17 @@ func TestReportIsNoWorkForOtherMachines(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(10, func() { c.Hash(after, id) }); n != 0 {
 		t.Errorf("its hash takes %v allocations, want none", n)
+	}
+}
+
+func TestOwnReportKeepsTheEncodedState(t *testing.T) {
+	l := newLog(t)
+	id := l.launch(t, "zk", 1)
+	var c Compiler
+	first, _ := c.Compile(l.store.Read(), id)
+	l.do(t, `report_machine { id: %q agent { version: "new" } }`, id)
+	if again, _ := c.Compile(l.store.Read(), id); again.own.Ref != first.own.Ref {
+		t.Error("the machine has a new copy of its component")
 	}
 }
 

@@ -43,7 +43,7 @@ type view struct {
 type checkedState struct {
 	*State
 	epoch uint64
-	// pool and key are of the generation that it was compiled from.
+	// pool and key are of the generation that it was compiled from. pool is nil once the machine's own inputs have been written.
 	pool *provisionrv1.Pool
 	key  poolKey
 }
@@ -73,8 +73,13 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 		return false
 	}
 	v.s = s
-	for id := range c.Machines {
+	for _, id := range c.deleted {
 		delete(v.states, id)
+	}
+	for id := range c.Machines {
+		if known, ok := v.states[id]; ok {
+			v.states[id] = checkedState{State: known.State}
+		}
 	}
 	for pool := range c.pools {
 		if m := v.members[pool]; s.Pool(pool) == nil {
@@ -104,7 +109,8 @@ func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 }
 
 func (v *view) compile(machineID string) (*State, error) {
-	known, ok := v.states[machineID]
+	known := v.states[machineID]
+	ok := known.pool != nil
 	if ok && known.epoch == v.epoch {
 		return known.State, nil
 	}
@@ -124,13 +130,10 @@ func (v *view) compile(machineID string) (*State, error) {
 		return nil, err
 	}
 	if !ok {
-		known.State = &State{
-			Level: shared.level, machine: machineID, index: m.GetSpec().GetIndex(), generation: known.key.generation,
-			wait: v.waits(m), hold: v.hold(m),
-		}
-		if known.own, err = v.own(m, known.pool, shared.zoned); err != nil {
+		if known.State, err = v.own(m, known.pool, shared.zoned, known.State); err != nil {
 			return nil, err
 		}
+		known.Level, known.generation, known.wait, known.hold = shared.level, known.key.generation, v.waits(m), v.hold(m)
 	}
 	known.State, known.epoch = known.with(shared.common), v.epoch
 	v.states[machineID] = known
@@ -198,18 +201,24 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 	return out
 }
 
-// own encodes the machine's own component. It has the availability zone only if zoned is set, so that other pools keep their hashes.
-func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool, zoned bool) (roster.Part, error) {
+// own begins a state with the machine's own component. Most writes leave that alone, and then it is a copy of the previous state, which
+// saves hashing. The component has the availability zone only if zoned is set, so that other pools keep their hashes.
+func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool, zoned bool, previous *State) (*State, error) {
 	component := v.machine(m, pool)
-	if zoned {
+	if component.Programs = v.programs; zoned {
 		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
 	}
 	own, err := roster.Encode("machine", component)
-	if err != nil || len(v.programs) == 0 {
-		return own, err
+	if err != nil {
+		return nil, err
 	}
-	component.Programs = v.programs
-	whole, err := roster.Encode("machine", component)
-	whole.Wanted = own.Wanted
-	return whole, err
+	if previous != nil && samePart(previous.own, own) {
+		return new(*previous), nil
+	}
+	if len(v.programs) > 0 {
+		component.Programs = nil
+		bare, _ := roster.Encode("machine", component) // It is less than what was just encoded.
+		own.Wanted = bare.Wanted
+	}
+	return &State{machine: component.MachineId, index: component.Index, own: own}, nil
 }
