@@ -63,6 +63,8 @@ type Parts struct {
 	Timers confirm.Timers
 	// ConfirmWithin is how long a change may take to be confirmed. Default: 30 s, which is the most.
 	ConfirmWithin time.Duration
+	// CheckEvery is the time between two full checks. Default: a minute.
+	CheckEvery time.Duration
 	// Watcher creates the watcher with its callbacks. If nil, only full checks find drift.
 	Watcher func(touch func(...converge.Trigger), lost func()) (Watcher, error)
 	// Facts collects facts about the machine. Optional.
@@ -201,7 +203,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
 		}
 	}
-	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Exempt: a.neededAtBoot, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Exempt: a.neededAtBoot, Interval: c.Parts.CheckEvery, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err

@@ -24,6 +24,7 @@ import (
 type Agents struct {
 	expected atomic.Pointer[Peer]
 	shelf    roster.Shelf
+	cpu      processor
 
 	mu       sync.Mutex
 	machines map[string]*machine
@@ -32,7 +33,7 @@ type Agents struct {
 // Boot describes a machine to start.
 type Boot struct {
 	Slot, UserData, Dir string
-	// Shares makes the agent share the membership with the others of its process.
+	// Shares makes the agent share the membership with the others of its process, and leave out the full checks, which send nothing.
 	Shares bool
 }
 
@@ -56,7 +57,7 @@ type Counts struct {
 func (a *Agents) Boot(b Boot, _ *bool) error {
 	ctx, halt := context.WithCancel(context.Background())
 	started := make(chan error, 1)
-	m := &machine{counters: &counters{}, expected: &a.expected, halt: halt, drift: make(chan struct{}, 1), started: started}
+	m := &machine{counters: &counters{}, agents: a, halt: halt, drift: make(chan struct{}, 1), started: started}
 	a.mu.Lock()
 	if previous := a.machines[b.Slot]; previous != nil {
 		previous.halt()
@@ -66,7 +67,7 @@ func (a *Agents) Boot(b Boot, _ *bool) error {
 	a.mu.Unlock()
 	supervise := func(ctx context.Context, c agent.Config) error {
 		if b.Shares {
-			c.Parts.Shelf = &a.shelf
+			c.Parts.Shelf, c.Parts.CheckEvery = &a.shelf, 24*time.Hour
 		}
 		return simulated.RunAgent(ctx, m.observed(c))
 	}
@@ -129,12 +130,12 @@ type counters struct {
 // machine observes an agent. As its name service, it sees every state, also one that needs no run.
 type machine struct {
 	*counters
-	expected *atomic.Pointer[Peer]
-	heard    atomic.Int64
-	conn     atomic.Pointer[countedConn]
-	halt     func()
-	drift    chan struct{}
-	started  chan<- error
+	agents  *Agents
+	heard   atomic.Int64
+	conn    atomic.Pointer[countedConn]
+	halt    func()
+	drift   chan struct{}
+	started chan<- error
 }
 
 func (m *machine) notify(err error) {
@@ -145,6 +146,7 @@ func (m *machine) notify(err error) {
 }
 
 func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	m.agents.cpu.await()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
 	if err != nil {
 		return nil, err
@@ -157,7 +159,7 @@ func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 // Set implements agent.Stub.
 func (m *machine) Set(s *desired.State) error {
 	m.notify(nil)
-	peer := m.expected.Load()
+	peer := m.agents.expected.Load()
 	if peer == nil {
 		return nil
 	}
@@ -183,6 +185,7 @@ func (m *machine) observed(c agent.Config) agent.Config {
 	c.Parts.Facts = func(*host.Host) *agentv1.Facts { return proto.CloneOf(facts) }
 	resources := c.Parts.Resources
 	c.Parts.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
+		m.agents.cpu.await()
 		m.states.Add(1)
 		return resources(s, h)
 	}
