@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	// restFactor is the minimum ratio of rest to work. It limits a flood of changes to a sixth of a processor.
+	// restFactor is the ratio of rest to work. It limits a flood of small changes to a sixth of a processor.
 	restFactor = 5
+	// longRest limits the rest. A pass over a large pool takes seconds, and every later change would wait five times as long.
+	longRest = time.Second
 	// A change of members goes to every machine that knows the pool. After namesBurst such rounds, messages leave at one per namesEvery
 	// and carry all that has changed meanwhile: with 10,000 agents, once in 5 s.
 	namesEvery = 500 * time.Microsecond
@@ -39,12 +41,17 @@ func (h *Hub) push(ctx context.Context) {
 			changed, due = h.watch(), nil
 			start := time.Now()
 			p.serveChanged(start)
-			rest.Reset(max(h.cfg.PushInterval, restFactor*time.Since(start)))
+			rest.Reset(h.restAfter(time.Since(start)))
 			if p.owed {
 				changed, due = nil, rest.C
 			}
 		}
 	}
+}
+
+// restAfter returns the pause after a pass over the sessions.
+func (h *Hub) restAfter(took time.Duration) time.Duration {
+	return max(h.cfg.PushInterval, min(restFactor*took, longRest))
 }
 
 func (h *Hub) watch() <-chan struct{} {

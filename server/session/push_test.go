@@ -144,3 +144,14 @@ func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
 		t.Errorf("after 20 rounds to two sessions, the next waits %s", wait)
 	}
 }
+
+func TestSlowPassDelaysTheNextChangeByASecondAtMost(t *testing.T) {
+	h := &Hub{cfg: Config{PushInterval: 100 * time.Millisecond}}
+	for took, want := range map[time.Duration]time.Duration{
+		time.Millisecond: 100 * time.Millisecond, 50 * time.Millisecond: 250 * time.Millisecond, 12 * time.Second: time.Second,
+	} {
+		if got := h.restAfter(took); got != want {
+			t.Errorf("after a pass of %v it rests for %v, want %v", took, got, want)
+		}
+	}
+}
