@@ -198,6 +198,12 @@ func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes
 	}
 	out := as[members](refreshed(prior.Type(), prior, part(want, "metadata"), part(live, "metadata")))
 	out["spec"] = refreshed(priorSpec.Type(), priorSpec, part(want, "spec"), part(live, "spec"))
+	if pool := live.GetPool().GetSpec(); err != nil && pool != nil && !pool.GetKeepSize() {
+		// A size of 0 does not differ from the empty object's, but left null it would mean that the size is managed elsewhere.
+		fields := as[members](out["spec"])
+		fields["size"] = tftypes.NewValue(tftypes.Number, pool.GetSize())
+		out["spec"] = tftypes.NewValue(priorSpec.Type(), fields)
+	}
 	return tftypes.NewValue(prior.Type(), out)
 }
 
