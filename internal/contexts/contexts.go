@@ -166,7 +166,7 @@ func Set(path string, c Context, current bool) error {
 	return f.Save(path)
 }
 
-// Remove deletes a context from the file at path, if it exists.
+// Remove deletes a context from the file at path, if it exists, and what it has learned.
 func Remove(path, name string) error {
 	f, err := Load(path)
 	if err != nil || f.Find(name) == nil {
@@ -175,6 +175,9 @@ func Remove(path, name string) error {
 	f.Contexts = slices.DeleteFunc(f.Contexts, func(c *Context) bool { return c.Name == name })
 	if f.Current == name {
 		f.Current = ""
+	}
+	if err := forget(filepath.Dir(path), name); err != nil {
+		return errs.New(errs.Invalid, "cannot forget the servers of context %s: %w", name, err)
 	}
 	return f.Save(path)
 }

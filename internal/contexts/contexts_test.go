@@ -104,3 +104,29 @@ func TestDefaultPath(t *testing.T) {
 		})
 	}
 }
+
+func TestRemoveForgetsWhatWasLearned(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "config.yaml")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"dev", "dev2"} {
+		must(contexts.Set(path, contexts.Context{Name: name, Servers: []string{"a:7443"}}, false))
+	}
+	f, err := contexts.Load(path)
+	must(err)
+	for _, c := range f.Contexts {
+		must(c.Learn(contexts.Learned{CA: "pem"}))
+	}
+	must(contexts.Remove(path, "dev"))
+	if gone, kept := f.Find("dev").Learned(), f.Find("dev2").Learned(); gone.CA != "" || kept.CA == "" {
+		t.Errorf("the removed context knows %v, and the other %v", gone, kept)
+	}
+	must(contexts.Remove(path, "dev2"))
+	if left, _ := os.ReadDir(filepath.Dir(path)); len(left) != 1 {
+		t.Errorf("got %v, want only the context file", left)
+	}
+}

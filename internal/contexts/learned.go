@@ -2,8 +2,10 @@ package contexts
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
@@ -49,9 +51,25 @@ func (c *Context) Learn(l Learned) error {
 	}
 	all := learned(c.dir)
 	all[c.key()] = l
+	return saveLearned(c.dir, all)
+}
+
+// forget removes what was cached for all contexts that had a name.
+func forget(dir, name string) error {
+	all := learned(dir)
+	maps.DeleteFunc(all, func(key string, _ Learned) bool { return strings.HasPrefix(key+" ", name+" ") })
+	return saveLearned(dir, all)
+}
+
+// saveLearned leaves no file for an empty cache.
+func saveLearned(dir string, all map[string]Learned) error {
+	path := filepath.Join(dir, learnedFile)
+	if len(all) == 0 {
+		return os.RemoveAll(path)
+	}
 	data, err := json.Marshal(all)
 	if err != nil {
 		return err
 	}
-	return writePrivate(filepath.Join(c.dir, learnedFile), data)
+	return writePrivate(path, data)
 }
