@@ -85,7 +85,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	}
 	f.text.Changes(s.Out, plan.Changes)
 	if n := preview.CountRefused(plan.Changes); n > 0 {
-		return preview.ProviderRefusal(n)
+		return preview.Refusal(n)
 	}
 	var pools []string
 	for _, o := range objects {

@@ -80,7 +80,7 @@ func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFla
 		return err
 	}
 	if n := preview.CountRefused(response.Changes); n > 0 {
-		return preview.ProviderRefusal(n)
+		return preview.Refusal(n)
 	}
 	if preview.CountChanging(response.Changes) > 0 {
 		return session.ExitChanges

@@ -88,7 +88,7 @@ too, or the next apply brings the change back.`,
 			changes := []*provisionrv1.Change{plan.GetChange()}
 			text.Changes(o.Streams.Out, changes)
 			if preview.CountRefused(changes) > 0 {
-				return preview.ProviderRefusal(1)
+				return preview.Refusal(1)
 			}
 			var question strings.Builder
 			text.Losses(&question, changes)

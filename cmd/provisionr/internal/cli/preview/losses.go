@@ -73,7 +73,7 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 	return response, nil
 }
 
-// CountRefused counts the changes that a provider rejects.
+// CountRefused counts the changes that have errors.
 func CountRefused(changes []*provisionrv1.Change) int {
 	n := 0
 	for _, c := range changes {
@@ -84,9 +84,9 @@ func CountRefused(changes []*provisionrv1.Change) int {
 	return n
 }
 
-// ProviderRefusal is the error for n changes that their providers would refuse.
-func ProviderRefusal(n int) error {
-	return errs.New(errs.Invalid, "cannot apply this manifest: a provider refuses %s", render.Counted(n, "change")).
+// Refusal is the error for n changes that have errors. Each of those names its own cause, which need not be a provider.
+func Refusal(n int) error {
+	return errs.New(errs.Invalid, "cannot apply this manifest: the plan has errors in %s", render.Counted(n, "change")).
 		WithHint("see the error lines above; nothing was changed")
 }
 
