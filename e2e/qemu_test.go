@@ -77,8 +77,9 @@ func (d *dev) virtual(t *testing.T) {
 	})
 	d.resolves(t, "vm")
 	m := d.bySlot("vm")["vm-1"]
-	if got := d.pv("exec", "vm-1", "--", "sh", "-c", "cat /etc/kept; systemd-detect-virt --vm"); !strings.HasPrefix(got, m.Spec.Fqdn+"\n") || strings.Contains(got, "none") {
-		t.Errorf("the machine says %q", got)
+	said := d.pv("exec", "vm-1", "--", "sh", "-c", "cat /etc/kept; systemd-detect-virt --vm")
+	if !strings.HasPrefix(said, m.Spec.Fqdn+"\n") || strings.Contains(said, "none") {
+		t.Errorf("the machine says %q", said)
 	}
 
 	// It exits with 2, for there is something to change.

@@ -67,7 +67,8 @@ func (s *scene) machine(n int, st *status) {
 		st.ProvenGeneration = 1
 	}
 	s.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: "web", Index: uint32(n), Holder: id, Served: st.GetPhase() > booting},
-		&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Provider: "local", Pool: "web", Slot: name, Index: uint32(n)}, Status: st})
+		&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Status: st,
+			Spec: &provisionrv1.MachineSpec{Provider: "local", Pool: "web", Slot: name, Index: uint32(n)}})
 }
 
 func (s *scene) view() *poolview.Pool { return poolview.Of(s.Read(), s.pool) }
@@ -147,7 +148,8 @@ func TestReadyAndUpToDateAreTwoFigures(t *testing.T) {
 }
 
 func TestStatusLeadsWithWhatServesNobody(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: unreachable, StillServes: true, Reason: "it answers"}, &status{Phase: unreachable, Reason: "it does not"})
+	s := newScene(&provisionrv1.PoolSpec{},
+		&status{Phase: unreachable, StillServes: true, Reason: "it answers"}, &status{Phase: unreachable, Reason: "it does not"})
 	if got, want := s.view().Status().GetMessage(), "web-2: it does not"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -157,7 +159,8 @@ func TestHeirsCountAsMachinesOnly(t *testing.T) {
 	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready})
 	blocked := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Cause: "quota"}
 	s.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-1", Heir: "m-2"},
-		&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "m-2"}, Spec: &provisionrv1.MachineSpec{Provider: "local", Pool: "web", Slot: "web-1", Index: 1},
+		&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "m-2"},
+			Spec:   &provisionrv1.MachineSpec{Provider: "local", Pool: "web", Slot: "web-1", Index: 1},
 			Status: &status{Phase: provisionrv1.Phase_PHASE_PENDING, Failure: blocked}})
 	want := &provisionrv1.PoolStatus{
 		Machines: 2, Available: 1, UpToDate: 1, Ready: 1, State: poolview.StateReady, Message: "machines prepared to take over: 1; web-1 is waiting: quota",
@@ -196,7 +199,8 @@ func TestHealth(t *testing.T) {
 
 func TestProofsOfASilentObserverAreMissing(t *testing.T) {
 	reported := timestamppb.New(time.Unix(1000, 0))
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: unreachable, Agent: &provisionrv1.AgentStatus{Reported: reported}}, &status{Phase: ready}, &status{Phase: ready})
+	s := newScene(&provisionrv1.PoolSpec{},
+		&status{Phase: unreachable, Agent: &provisionrv1.AgentStatus{Reported: reported}}, &status{Phase: ready}, &status{Phase: ready})
 	own := &provisionrv1.Proof{Machine: "m-1", Observer: "m-1", Assumption: "services", State: proven}
 	byLivePeer := &provisionrv1.Proof{Machine: "m-2", Observer: "m-3", Assumption: "peer.dns", State: proven}
 	s.put(own, byLivePeer, &provisionrv1.Proof{Machine: "m-2", Observer: "m-1", Assumption: "peer.dns", State: proven})
