@@ -9,13 +9,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// An openList is a list that allows everything when it is absent. Whoever writes it as [] means the opposite.
+// An openList is a list that allows everything, or has a default, when it is absent. Whoever writes it as [] means something else.
 type openList struct {
 	path, hint string
 	items      int
 }
 
-const sshFromPath = "spec.firewall.sshFrom"
+const (
+	sshFromPath   = "spec.firewall.sshFrom"
+	providersPath = "spec.providers"
+)
 
 func openLists(s *provisionrv1.PoolSpec) []openList {
 	firewall, windows := s.GetFirewall(), s.GetRollout().GetWindows()
@@ -23,6 +26,9 @@ func openLists(s *provisionrv1.PoolSpec) []openList {
 		{sshFromPath, "omit it to allow any source; to allow none, list an unused address such as [192.0.2.1]", len(firewall.GetSshFrom())},
 		{"spec.firewall.egress", `leave it out to allow everything; to allow nothing, add the rule {name: none, ports: ["9"], to: [192.0.2.1]}`, len(firewall.GetEgress())},
 		{"spec.rollout.windows", "omit it to allow any time; to stop all interruptions, run `provisionr rollout pause POOL`", len(windows)},
+	}
+	if s.GetProvider() == "" {
+		lists = append(lists, openList{providersPath, "name at least one provider, or omit it for the provider local", len(s.GetProviders())})
 	}
 	for i, w := range windows {
 		lists = append(lists, openList{at("spec.rollout.windows", i) + ".days", "leave it out for every day", len(w.GetDays())})
@@ -63,7 +69,7 @@ func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[st
 		if err != nil {
 			return err
 		}
-		restricted := map[string]bool{sshFromPath: true} // It has a default, so the API never returns it empty.
+		restricted := map[string]bool{sshFromPath: true, providersPath: true} // They have defaults, so the API never returns them empty.
 		for _, l := range openLists(pools[Name(o)].GetSpec()) {
 			restricted[l.path] = restricted[l.path] || l.items > 0
 		}

@@ -20,7 +20,7 @@ func checkPlaces(d *document, spec *provisionrv1.PoolSpec) {
 		d.complain("spec.providerPolicy", "remove it, or for example providers: [aws, gce]", "requires providers")
 	}
 	for i, name := range spec.GetProviders() {
-		checkLabel(d, at("spec.providers", i), name, "provider")
+		checkLabel(d, at(providersPath, i), name, "provider")
 	}
 	for _, name := range slices.Sorted(maps.Keys(spec.GetPerProvider())) {
 		path, own := under(perProviderPath, name), spec.GetPerProvider()[name]
@@ -37,7 +37,7 @@ func checkPlaces(d *document, spec *provisionrv1.PoolSpec) {
 func referToPlaces(spec *provisionrv1.PoolSpec, refer func(kind, name, path string)) {
 	refer("Provider", spec.GetProvider(), "spec.provider")
 	for i, name := range spec.GetProviders() {
-		refer("Provider", name, at("spec.providers", i))
+		refer("Provider", name, at(providersPath, i))
 	}
 	for _, name := range Providers(spec) {
 		if network := spec.GetPerProvider()[name].GetNetwork(); network != "" {
@@ -46,6 +46,18 @@ func referToPlaces(spec *provisionrv1.PoolSpec, refer func(kind, name, path stri
 			refer("Network", spec.GetNetwork(), "spec.network")
 		}
 	}
+}
+
+// providerNames returns, sorted, the providers that exist or are in the set.
+func (s *set) providerNames() []string {
+	names := slices.Clone(s.options.ProviderNames)
+	for _, d := range s.objects {
+		if d.object.GetProvider() != nil {
+			names = append(names, Name(d.object))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // checkSettingsKeys rejects settings for a provider that does not exist, if they seem to be meant for one that has none. Others are

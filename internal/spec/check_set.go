@@ -70,7 +70,13 @@ func (s *set) checkReferences(d *document) {
 		if name == "" || s.options.Known == nil || s.objects[kind+"/"+name] != nil || s.options.Known(kind, name) {
 			return
 		}
-		d.complain(path, "apply it first, or in the same manifest", "there is no %s %s", kind, show(name))
+		hint := "apply it first, or in the same manifest"
+		if kind == "Provider" {
+			if guess := didYouMean(name, s.providerNames()); guess != "" {
+				hint = guess + " If not, " + hint
+			}
+		}
+		d.complain(path, hint, "there is no %s %s", kind, show(name))
 	}
 	switch o := d.object.Kind.(type) {
 	case *provisionrv1.Object_Pool:

@@ -31,6 +31,8 @@ type Options struct {
 	Known func(kind, name string) bool
 	// Provider looks up an existing provider. If nil, rules that depend on the provider's kind are skipped.
 	Provider func(name string) *provisionrv1.Provider
+	// ProviderNames are those of the existing providers, for the hint about a misspelt one.
+	ProviderNames []string
 	// Done ends the work with context.Canceled when it is closed. It may be nil.
 	Done <-chan struct{}
 	// Inputs are the values and files that the command line adds. Only ParseAll uses them.

@@ -31,11 +31,23 @@ func TestInheritedProvidersAreOverridden(t *testing.T) {
 	}
 }
 
+func TestEmptyProvidersAreRefused(t *testing.T) {
+	for _, fields := range []string{onDebian + "providers: []", "extends: base, providers: []"} {
+		_, err := spec.Parse("pools.yaml", []byte(poolDocument("base", onDebian+"provider: a")+poolDocument("db", fields)))
+		if err == nil || !strings.Contains(err.Error(), "spec.providers: is an empty list") {
+			t.Errorf("%s: got %v, want a refusal", fields, err)
+		}
+	}
+}
+
 func TestReferencesOfProviders(t *testing.T) {
 	known := spec.Options{Known: func(kind, name string) bool { return kind == "Zone" || name == "amazon" || name == "google" }}
+	known.ProviderNames = []string{"amazon", "google"}
 	for fields, want := range map[string]string{
+		`providers: [amazon, gogle]`:                                    `spec.providers[1]: there is no Provider "gogle" (did you mean google?`,
+		`provider: gogle`:                                               `spec.provider: there is no Provider "gogle" (did you mean google?`,
 		`providers: [amazon, google]`:                                   "",
-		`providers: [amazon, azure]`:                                    `spec.providers[1]: there is no Provider "azure"`,
+		`providers: [amazon, azure]`:                                    `spec.providers[1]: there is no Provider "azure" (apply it first`,
 		`provider: amazon, perProvider: {amazon: {network: vpc}}`:       `spec.perProvider["amazon"].network: there is no Network "vpc"`,
 		`provider: amazon, perProvider: {amazn: {types: [m7i.large]}}`:  `there is no Provider "amazn" (did you mean amazon?)`,
 		`provider: amazon, perProvider: {hetzner: {network: not-here}}`: "",

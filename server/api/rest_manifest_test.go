@@ -38,6 +38,7 @@ func TestEmptyListsThatAllowEverythingAreRefused(t *testing.T) {
 		`"firewall": {"ssh_from": []},`:                   "spec.firewall.sshFrom",
 		`"keepSize": false, "firewall": {"sshFrom": []},`: "spec.firewall.sshFrom",
 		`"firewall": {"egress": []},`:                     "spec.firewall.egress",
+		`"keepSize": false, "providers": [],`:             "spec.providers",
 		`"rollout": {"windows": []},`:                     "spec.rollout.windows",
 		`"rollout": {"windows": [{"days": []}]},`:         "spec.rollout.windows[0].days",
 	} {

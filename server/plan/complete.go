@@ -21,7 +21,11 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 	if err != nil {
 		return nil, err
 	}
-	return objects, spec.ValidateAll(objects, spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()})
+	options := spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}
+	for p := range snapshot.Providers() {
+		options.ProviderNames = append(options.ProviderNames, p.GetMetadata().GetName())
+	}
+	return objects, spec.ValidateAll(objects, options)
 }
 
 // withSizes is [state.Snapshot.WithSizes], if the state machine does the same.
