@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
@@ -83,6 +85,60 @@ func TestPlanOfAMove(t *testing.T) {
 	got = c.changes(c.poolWith("db", "provider: west, rollout: {moveData: drain}, "+rest))[0]
 	if len(containing(got.Losses, "is not copied")) != 1 || len(containing(got.Moves, "is copied")) > 0 {
 		t.Errorf("the plan is %v, want it to say that nothing is copied", got)
+	}
+}
+
+func TestPlanWarnsOfAMoveOntoASmallerDisk(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	disk := func(gib string) string {
+		return "hardware: {disks: [{sizeGib: " + gib + ", keep: true}]}, filesystems: [{path: /data, disk: 1}], "
+	}
+	warnings := func(fields string) []string {
+		return containing(c.changes(c.poolWith("db", fields))[0].Warnings, "GiB")
+	}
+	c.withMachines(disk("10") + "provider: east")
+	sameLines(t, "smaller", warnings(disk("5")+"provider: west"), "disk 1 of db-1, db-2 is copied from 10 GiB onto 5 GiB: "+
+		"if the data does not fit, the copy fails and the old machine stays; set sizeGib to 10 to be sure")
+	sameLines(t, "as large", warnings(disk("10")+"provider: west"))
+	sameLines(t, "not copied", warnings(disk("5")+"provider: west, rollout: {moveData: drain}"))
+}
+
+func TestPlanOfTheWayBackDuringAMove(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	c.withMachines("provider: east")
+	c.commit(c.poolWith("db", "provider: west"))
+	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{
+		CreateMachine: &raftlogv1.CreateMachine{Id: "m-heir", Pool: "db", Index: 1, PoolGeneration: 2, Heir: true},
+	}})
+	c.ok(err)
+	c.phase(c.store.Read().Slot("db-1").GetHolder(), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
+	got := c.changes(c.poolWith("db", "provider: east"))[0]
+	sameLines(t, "machines", got.Machines, "create db-1", "converge db-2", "delete the replacement of db-1")
+	sameLines(t, "losses", containing(got.Losses, "db-"), "the replacement of db-1 at provider west is deleted before it takes over, with its disks")
+	got = c.changes(c.poolWith("db", "provider: west, timezone: UTC"))[0]
+	sameLines(t, "a change that keeps the move", got.Machines, "replace db-1", "replace db-2")
+}
+
+func TestPlanNamesWhatAnyOldNetworkLeavesBehind(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	c.commit(c.poolWith("web", "providers: [east, west], firewall: {sshFrom: [network]}"))
+	c.commit(c.poolWith("db", "firewall: {rules: [{name: pg, ports: [5432], from: [10.2.0.0/16]}]}"))
+	for fields, network := range map[string]string{"providers: [east, local]": "local", "provider: east": "east"} {
+		losses := c.changes(c.poolWith("web", fields+", firewall: {sshFrom: [network]}"))[0].Losses
+		if want := "pool db: tcp 5432 is not open to web in network " + network + "; name pool:web in the rule"; !slices.Contains(losses, want) {
+			t.Errorf("%s: got %q, want %q", fields, losses, want)
+		}
+		if len(containing(losses, "7446")) > 0 {
+			t.Errorf("%s: got %q, want nothing about the agent's port", fields, losses)
+		}
+	}
+}
+
+func TestPlanGuessesAMisspeltProvider(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	_, err := plan.Complete(t.Context(), c.store.Read(), []*provisionrv1.Object{c.poolWith("db", "providers: [east, wset]")})
+	if err == nil || !strings.Contains(err.Error(), "did you mean west?") {
+		t.Errorf("got %v, want a guess", err)
 	}
 }
 

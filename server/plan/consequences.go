@@ -48,7 +48,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			outdated = future.Outdated(after, m)
 		}
 		switch {
-		case m == nil:
+		case m == nil, outdated == "" && leaving(m):
 			line("create", index)
 			created++
 		case outdated != "":
@@ -70,6 +70,14 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		}
 		deleteMachine(have[index], c)
 		deleted++
+	}
+	for _, index := range slices.Sorted(maps.Keys(have)) {
+		heir := snapshot.Machine(snapshot.Slot(have[index].GetSpec().GetSlot()).GetHeir())
+		if heir != nil && heir != have[index] && !leaving(heir) && (!state.Stays(then, index) || future.Outdated(after, heir) != "") {
+			line("delete the replacement of", index)
+			lost.add("the replacement of %s-%d at provider %s is deleted before it takes over, with %s",
+				name, index, heir.GetSpec().GetProvider(), DisksOf(heir))
+		}
 	}
 	describeMoves(future, then, movers, c)
 	describeProviders(future, after, c)
@@ -115,6 +123,12 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		c.Warnings = append(c.Warnings, warning)
 	}
 	return created+replaced+len(movers)+deleted > 0
+}
+
+// leaving reports whether a machine goes whatever its pool's spec becomes.
+func leaving(m *provisionrv1.Machine) bool {
+	phase := m.GetStatus().GetPhase()
+	return phase == provisionrv1.Phase_PHASE_DRAINING || phase == provisionrv1.Phase_PHASE_TERMINATING
 }
 
 // reconfigured reports whether a pool gets a generation that changes more than its size.

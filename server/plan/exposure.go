@@ -27,19 +27,19 @@ func (n *neighbours) compare(c *provisionrv1.Change, pool string) {
 	n.leaveBehind(c, was, is)
 }
 
-// leaveBehind adds what other pools stop admitting from a pool that gets a new network, because their rules name only its old one.
+// leaveBehind adds what other pools stop admitting from machines that get a new network, because their rules name only an old one.
 func (n *neighbours) leaveBehind(c *provisionrv1.Change, was, is *provisionrv1.Pool) {
-	old, name := n.before.NamedPlaces(was), is.GetMetadata().GetName()
-	from, err := netip.ParsePrefix(n.before.Network(old[0].Network).GetSpec().GetCidr())
-	if err != nil {
-		return
-	}
-	for _, at := range n.after.NamedPlaces(is) {
-		if slices.Contains(old, at) {
-			continue
+	old, now, name := n.before.NamedPlaces(was), n.after.NamedPlaces(is), is.GetMetadata().GetName()
+	for _, at := range now {
+		// A new place may get machines from any old one, and a place that stays from those that are left.
+		var from []netip.Addr
+		for _, source := range old {
+			if a := addressIn(n.before, source); a.IsValid() && !(slices.Contains(old, at) && slices.Contains(now, source)) {
+				from = append(from, a)
+			}
 		}
-		to, err := netip.ParsePrefix(n.after.Network(at.Network).GetSpec().GetCidr())
-		if err != nil {
+		to := addressIn(n.after, at)
+		if len(from) == 0 || !to.IsValid() {
 			continue
 		}
 		for other := range n.after.Pools() {
@@ -49,12 +49,23 @@ func (n *neighbours) leaveBehind(c *provisionrv1.Change, was, is *provisionrv1.P
 			}
 			before, _, _ := reach.Policies(n.before, n.before.Pool(pool)) // Validation refuses rules that give an error.
 			after, _, _ := reach.Policies(n.after, other)
-			for _, t := range reach.LeftBehind(before, after, name, from.Addr(), to.Addr()) {
+			for _, t := range reach.LeftBehind(before, after, name, from, to) {
 				text := fmt.Sprintf("%s is not open to %s in network %s; name pool:%[2]s in the rule", portsOf(t), name, at.Network)
 				c.Losses = append(c.Losses, n.line(c, pool, text))
 			}
 		}
 	}
+}
+
+// addressIn returns an address in a place's network, or the zero Addr if its range is not known.
+func addressIn(s *state.Snapshot, at state.Place) netip.Addr {
+	prefix, _ := netip.ParsePrefix(s.Network(at.Network).GetSpec().GetCidr())
+	return prefix.Addr()
+}
+
+// agentRule reports whether a rule is the built-in one for the agent's port, which follows a pool's network wherever that is.
+func agentRule(r firewall.Rule) bool {
+	return r.Own && r.Protocol == firewall.TCP && r.Ports[0].Contains(port.Greeting)
 }
 
 func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
@@ -70,18 +81,13 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	if errBefore != nil || errAfter != nil {
 		return nil // Validation refuses such rules.
 	}
-	moves := !slices.Equal(n.before.NamedPlaces(was), n.after.NamedPlaces(is))
+	oldIn.Policy, newIn.Policy = slices.DeleteFunc(oldIn.Policy, agentRule), slices.DeleteFunc(newIn.Policy, agentRule)
 	say := func(format string, from, to firewall.Side) {
 		all, ok := firewall.Gained(from, to)
 		if !ok {
 			lost.add("the firewall has too many sources and ports to compare: this change may open or close something")
 		}
 		for _, t := range all {
-			// The agent's own port is open to the pool's network, wherever that is.
-			greeting := []firewall.Ports{{First: port.Greeting, Last: port.Greeting}}
-			if moves && t.Protocol == firewall.TCP && slices.Equal(t.Ports, greeting) {
-				continue
-			}
 			lost.add(format, portsOf(t), n.sourceName(t.Source))
 		}
 	}

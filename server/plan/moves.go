@@ -42,6 +42,7 @@ func describeMoves(future *state.Snapshot, pool *provisionrv1.Pool, movers []*pr
 	for _, v := range moves {
 		v.describeTurns(pool, lines)
 		v.describeDisks(pool, lines, lost)
+		v.warnOfSmallerDisks(pool, (*listing)(&c.Warnings))
 		v.describeAddresses(pool, lost)
 		if _, stays := places[v.from.Provider]; !stays && spec.Cloud(future.Provider(v.from.Provider)) {
 			lines.add("the pool's firewall group at %s, if it has one, is deleted with its last machine there", v.from.Provider)
@@ -137,6 +138,27 @@ func (v *move) describeDisks(pool *provisionrv1.Pool, lines, lost *listing) {
 	if len(left) > 0 {
 		lines.add("the kept disks of %s stay at %s until you delete them: "+
 			"`provisionr audit cloud %[2]s` lists them for `provisionr delete disk %[2]s/ID`", slotsOf(left), at)
+	}
+}
+
+// warnOfSmallerDisks names the kept disks whose data is copied onto smaller ones.
+func (v *move) warnOfSmallerDisks(pool *provisionrv1.Pool, warnings *listing) {
+	if v.from.Provider == v.to.Provider || state.SkipsCopy(pool) {
+		return
+	}
+	hardware := v.heirOf(pool).GetSpec().GetHardware()
+	for _, n := range state.KeptDisks(hardware) {
+		gib, largest := hardware.GetDisks()[n-1].GetSizeGib(), uint32(0)
+		var larger []*provisionrv1.Machine
+		for _, m := range v.machines {
+			if slices.Contains(state.KeptDisks(m.GetSpec().GetHardware()), n) && state.DiskGib(m, n) > gib {
+				larger, largest = append(larger, m), max(largest, state.DiskGib(m, n))
+			}
+		}
+		if len(larger) > 0 {
+			warnings.add("disk %d of %s is copied from %d GiB onto %d GiB: if the data does not fit, the copy fails and the old machine stays; "+
+				"set sizeGib to %[3]d to be sure", n, slotsOf(larger), largest, gib)
+		}
 	}
 }
 

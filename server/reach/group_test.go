@@ -119,7 +119,7 @@ func TestListSeesBothPlaces(t *testing.T) {
 func TestLeftBehind(t *testing.T) {
 	s := moving(t, 2, nil, "")
 	side, _, err := reach.Policies(s, s.Pool("db"))
-	got := reach.LeftBehind(side, side, "web", netip.MustParseAddr("10.1.0.0"), netip.MustParseAddr("10.2.0.0"))
+	got := reach.LeftBehind(side, side, "web", []netip.Addr{netip.MustParseAddr("10.1.0.0")}, netip.MustParseAddr("10.2.0.0"))
 	if err != nil || len(got) != 1 || fmt.Sprint(got[0].Ports) != "[22]" {
 		t.Errorf("got %v, %v, want the port that only its network may reach", got, err)
 	}

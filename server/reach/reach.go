@@ -36,9 +36,9 @@ func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) (all []string) {
 	return all
 }
 
-// LeftBehind returns what a pool admits from another at the address from, before that moves, and not at the address to afterwards.
-// Built-in rules do not count.
-func LeftBehind(before, after firewall.Side, moving string, from, to netip.Addr) (lost []firewall.Traffic) {
+// LeftBehind returns what a pool admits from another at any of the addresses from, before that moves, and not at the address to
+// afterwards. Built-in rules do not count.
+func LeftBehind(before, after firewall.Side, moving string, from []netip.Addr, to netip.Addr) (lost []firewall.Traffic) {
 	both := slices.Concat(before.Policy, after.Policy)
 	for _, protocol := range both.Protocols() {
 		t := firewall.Traffic{Protocol: protocol, Source: firewall.Source{Kind: firewall.Pool, Name: moving}}
@@ -47,7 +47,7 @@ func LeftBehind(before, after firewall.Side, moving string, from, to netip.Addr)
 				rule, ok := side.Policy.Decide(side.World, firewall.Packet{Protocol: protocol, Port: ports.First, From: a, Pool: moving})
 				return ok && !rule.Drop && (!rule.Own || a == to)
 			}
-			if admits(before, from) && !admits(after, to) {
+			if slices.ContainsFunc(from, func(a netip.Addr) bool { return admits(before, a) }) && !admits(after, to) {
 				t.Ports = append(t.Ports, ports)
 			}
 		}
