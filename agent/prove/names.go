@@ -25,14 +25,14 @@ type source struct {
 	servers []string
 	// mayBeSilent tolerates no answer at all: an outage of the cluster's servers is not the machine's fault.
 	mayBeSilent bool
-	// alsoShort accepts the short name next to the full one, because systemd-resolved returns all names in /etc/hosts.
-	alsoShort bool
+	// readsHosts is set if it may answer from /etc/hosts, as systemd-resolved does. It then returns the short name next to the full one.
+	readsHosts bool
 }
 
 func (p *Prover) sources(s *desired.State) []source {
 	list := []source{
 		{name: "stub", servers: []string{p.Stub}},
-		{name: "resolv.conf", servers: p.resolvConf(), alsoShort: true},
+		{name: "resolv.conf", servers: p.resolvConf(), readsHosts: true},
 	}
 	if servers := s.Machine.GetDnsServers(); len(servers) > 0 {
 		list = append(list, source{name: "servers", servers: servers[:min(len(servers), maxServers)], mayBeSilent: true})
@@ -79,7 +79,7 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
-	problems := p.askAll(ctx, s, arpa, typePTR, strings.ToLower(fqdn))
+	problems := p.askAll(ctx, p.sources(s), arpa, typePTR, strings.ToLower(fqdn))
 	if problem := p.programsReverse(ctx, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
@@ -93,7 +93,8 @@ const ResolveIt = "see dns records of the machine, and the resolver of the machi
 func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
 	if address, err := netip.ParseAddr(peer.Address); err == nil && peer.Fqdn == s.Machine.GetFqdn() {
 		// The peer holds this machine's slot. /etc/hosts rightly gives programs this machine's address for the name.
-		return Mismatch(peer.Fqdn+" is "+peer.Address, p.AskAddress(ctx, s, peer.Fqdn, address), ResolveIt)
+		list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts })
+		return Mismatch(peer.Fqdn+" is "+peer.Address, p.askAll(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
 	}
 	var forward, reverse Verdict
 	var wg sync.WaitGroup
@@ -111,8 +112,7 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 }
 
 // askAll asks all sources and returns what is wrong, in the order of the sources.
-func (p *Prover) askAll(ctx context.Context, s *desired.State, name string, kind uint16, want string) []string {
-	list := p.sources(s)
+func (p *Prover) askAll(ctx context.Context, list []source, name string, kind uint16, want string) []string {
 	problems := make([]string, len(list))
 	InParallel(len(list), func(i int) {
 		if problem := p.askOne(ctx, list[i], name, kind, want); problem != "" {
@@ -131,7 +131,7 @@ func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint1
 	silent := make([]bool, len(src.servers))
 	InParallel(len(src.servers), func(i int) {
 		data, err := p.Exchange(ctx, src.servers[i], name, kind)
-		if src.alsoShort && kind == typePTR {
+		if src.readsHosts && kind == typePTR {
 			data = withoutShort(data, want)
 		}
 		switch {
@@ -258,7 +258,7 @@ func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) stri
 
 // AskAddress asks all sources for a name's addresses, and returns what is wrong unless each has only the given one.
 func (p *Prover) AskAddress(ctx context.Context, s *desired.State, fqdn string, address netip.Addr) []string {
-	return p.askAll(ctx, s, fqdn, addressType(address), address.String())
+	return p.askAll(ctx, p.sources(s), fqdn, addressType(address), address.String())
 }
 
 // AskName asks the stub and each of the cluster's servers by itself for the names of the machine's address, and returns what is wrong

@@ -174,6 +174,7 @@ func TestPeers(t *testing.T) {
 		{"holder of this machine's slot", func(w *provetest.World, s *desired.State) {
 			s.Machine.Fqdn = "zk-2.example.internal"
 			w.Hosts[s.Machine.Fqdn] = []netip.Addr{netip.MustParseAddr("10.0.0.1")}
+			w.DNS["127.0.0.53:53 "+s.Machine.Fqdn] = provetest.Answer{Data: []string{"10.0.0.1"}}
 		}, yes, yes, ""},
 		{"peer's address", func(w *provetest.World, _ *desired.State) {
 			w.DNS["10.0.0.250:53 2.0.0.10.in-addr.arpa"] = provetest.Answer{}
