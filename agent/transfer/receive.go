@@ -30,7 +30,10 @@ const (
 	reportEvery = 10 * time.Second
 	// A pass that fails is repeated after firstRetry, doubling up to lastRetry. The failure is reported when the pause has reached
 	// reportedRetry, after about 15 s: the restart of the holder's agent, or the last job of a timer, must not end a final pass.
-	firstRetry, reportedRetry, lastRetry = time.Second, 16 * time.Second, time.Minute
+	firstRetry, reportedRetry, lastRetry = time.Second, 16 * time.Second, 30 * time.Second
+	// mendedAfter is how long an attempt must run for the failure of the one before to be withdrawn. With lastRetry it exceeds the time
+	// after which a failure halts a rollout, so that a pass which always fails late does so too.
+	mendedAfter = 20 * time.Second
 	// vanished is rsync's exit code if files were deleted while it ran.
 	vanished = 24
 	maxError = 512
@@ -106,6 +109,15 @@ func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 }
 
 func (p *pass) attempt(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var mends sync.WaitGroup
+	defer mends.Wait()
+	defer cancel()
+	mends.Go(func() {
+		if times.Sleep(ctx, mendedAfter) {
+			p.report(func(c *agentv1.CopyProgress) { c.Error = "" })
+		}
+	})
 	for _, path := range p.Order.GetPaths() {
 		if err := p.copy(ctx, path); err != nil {
 			return fmt.Errorf("cannot copy %s: %w", path, err)

@@ -34,6 +34,24 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	return nil
 }
 
+// abandonData deletes a machine that [state.Snapshot.Recovers], and its heir, so that nothing is copied from it any more.
+func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
+	if err := a.refuseIfHeld(m); err != nil {
+		return err
+	}
+	slot, next := a.Slot(m.GetSpec().GetSlot()), "empty disks"
+	if before := a.MovedFrom(m); before != nil {
+		next = "the disks that it had at " + state.PlaceOf(before).String()
+	}
+	if slot.GetHeir() != "" {
+		_ = a.deleteMachine(slot.GetHeir()) // It exists.
+		a.assignSlot(slot, slot.GetHolder(), "")
+	}
+	a.forgetDataPlace(m)
+	a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced, and starts with %s: %s", m.GetSpec().GetSlot(), next, why), false, "", m)
+	return a.deleteMachine(slot.GetHolder())
+}
+
 // recordDisks notes that a machine's kept disks, if it has any, hold its slot's current data.
 func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	home := state.DisksOf(m)

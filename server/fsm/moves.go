@@ -75,12 +75,15 @@ func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Ma
 	return slot
 }
 
-// forgetDataPlace lets the next machine of a machine's slot start wherever its pool is, if the slot's data is at that machine's provider.
+// forgetDataPlace gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
+// [state.Snapshot.MovedFrom], or else starts empty wherever its pool is.
 func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
+	before := a.MovedFrom(m)
 	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())
+	a.recordDisks(before)
 	if slot := a.Slot(m.GetSpec().GetSlot()); slot.GetDisksWith() != nil && slot.GetDisksWith().GetProvider() == m.GetSpec().GetProvider() {
 		slot = proto.CloneOf(slot)
-		slot.DisksWith, slot.Metadata.Version = nil, a.version
+		slot.DisksWith, slot.Metadata.Version = before.GetSpec(), a.version
 		a.Put(slot)
 	}
 }

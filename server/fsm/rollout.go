@@ -271,7 +271,7 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 		return nil
 	}
 	if c.GetReason() != "" && a.Recovers(a.PoolOf(m), m) {
-		a.forgetDataPlace(m)
+		return a.abandonData(m, clip(c.GetReason(), maxDetail))
 	}
 	m.Status.Replace = clip(c.GetReason(), maxDetail)
 	a.Put(m)

@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/why"
 )
 
-// mover is a world with the providers a, b and c, and a pool web of three machines that are ready at a.
+// mover is a world with the providers a, b, c and broken, where no service runs, and a pool web of three machines that are ready at a.
 type mover struct {
 	*world
 	t      *testing.T
@@ -43,13 +43,13 @@ func moving(t *testing.T, base specChange, hook reconciletest.Hook, f func(*move
 	t.Helper()
 	m := &mover{world: &world{}, t: t, clouds: map[string]*providertest.Cloud{}, base: base, most: 4}
 	config := reconciletest.Config{Providers: map[string]provider.Provider{}, Check: func(*reconciletest.World) { m.check() }}
-	for _, name := range []string{"a", "b", "c"} {
+	for _, name := range []string{"a", "b", "broken", "c"} {
 		m.clouds[name] = &providertest.Cloud{
 			Latency: 20 * time.Millisecond, Capabilities: provider.Capabilities{SettleWindow: 3 * time.Second, ManagedAddresses: true},
 		}
 		config.Providers[name] = m.clouds[name].Provider(reconciletest.ClusterID)
 	}
-	config.Patience = 20 * time.Minute
+	config.Patience, config.FailsAt = 20*time.Minute, "broken"
 	config.Instances = func() (all []reconciletest.Instance) {
 		for _, cloud := range m.clouds {
 			all = append(all, (&world{cloud: cloud}).instances()...)

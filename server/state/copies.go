@@ -87,6 +87,22 @@ func (s *Snapshot) CurrentDisks(slot string) *raftlogv1.DiskHome {
 	return s.DiskHome(slot)
 }
 
+// MovedFrom returns the machine that last served a machine's slot, if its data was copied from there and has not served since.
+func (s *Snapshot) MovedFrom(m *provisionrv1.Machine) (last *provisionrv1.Machine) {
+	if s.Slot(m.GetSpec().GetSlot()).GetDisksWith().GetProvider() != m.GetSpec().GetProvider() {
+		return nil
+	}
+	for other := range s.MachinesAt(m.GetSpec().GetPool(), m.GetSpec().GetIndex()) {
+		if Served(other) && (last == nil || other.GetMetadata().GetCreated().AsTime().After(last.GetMetadata().GetCreated().AsTime())) {
+			last = other
+		}
+	}
+	if DisksOf(last) == nil || last.GetStatus().GetLost() || !s.Copies(last.GetSpec(), m.GetSpec()) || s.Provider(last.GetSpec().GetProvider()) == nil {
+		return nil
+	}
+	return last
+}
+
 // DiskSet returns the set of kept disks that a machine is launched with. At another provider that is a later one than the current, so no
 // disk that ever held the slot's data is overwritten or mistaken for it. Copies go to odd sets and empty starts to even ones: an
 // abandoned copy is resumed by the next, and never served.
@@ -95,7 +111,7 @@ func (s *Snapshot) DiskSet(m *provisionrv1.Machine) uint32 {
 	if len(KeptDisks(m.GetSpec().GetHardware())) == 0 {
 		return 0
 	}
-	if current.GetProvider() == m.GetSpec().GetProvider() || current == nil && !s.receives(m) {
+	if (current == nil || current.GetProvider() == m.GetSpec().GetProvider()) && !s.receives(m) {
 		return current.GetSet()
 	}
 	next := max(current.GetSet(), uint32(max(s.Cluster().GetIncarnation(), 1)-1)*setsPerIncarnation) + 1

@@ -13,9 +13,12 @@ import (
 func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot) {
 	holder, heir := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
 	if snapshot.Recovers(snapshot.PoolOf(holder), holder) {
-		line.Reason += fmt.Sprintf("; it starts at %s, where its data is, and moves after that; `provisionr machine replace %s` leaves the data behind",
-			state.PlaceOf(holder), slot.Name)
-		return
+		instead := "leaves the data behind"
+		if before := snapshot.MovedFrom(holder); before != nil {
+			instead = fmt.Sprintf("returns to the old disks at %s, without what was written since", state.PlaceOf(before))
+		}
+		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
+			state.PlaceOf(holder), slot.Name, instead)
 	}
 	if heir == nil || state.PlaceOf(heir) == state.PlaceOf(holder) {
 		return

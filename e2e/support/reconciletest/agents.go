@@ -193,6 +193,7 @@ type observation struct {
 	snapshot                    *state.Snapshot
 	boot, rebootRequired, waits string
 	converged, crashes          bool
+	copied                      string
 }
 
 // report commits the changes in a machine's status and proofs.
@@ -200,7 +201,11 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
 	converged, waits := w.serve(id, files(s, m), state.Served(m) && m.GetStatus().GetTurn() == nil && m.GetStatus().GetStandby() == nil)
-	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged, w.crashes(id)}
+	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged, w.crashes(id), ""}
+	copied := w.copyProgress(s, m)
+	if copied != nil {
+		seen.copied = copied.String()
+	}
 	if w.reported[id] == seen {
 		return // This keeps idle hours of virtual time cheap.
 	}
@@ -209,7 +214,7 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 		hash = m.GetStatus().GetAgent().GetDesiredHash() // An agent names a state only when its run has ended.
 	}
 	report := &raftlogv1.ReportMachine{Id: id}
-	agent, copied := m.GetStatus().GetAgent(), w.copyProgress(s, m)
+	agent := m.GetStatus().GetAgent()
 	if !proto.Equal(agent.GetCopy(), copied) || agent.GetDesiredHash() != hash ||
 		agent.GetBootId() != boot || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits) {
 		report.Agent = &provisionrv1.AgentStatus{

@@ -37,6 +37,9 @@ func (w *World) serve(id string, files int, wait bool) (converged bool, waits []
 
 // crashes reports whether a machine's service is in a crash loop.
 func (w *World) crashes(id string) bool {
+	if m := w.Read().Machine(id); w.FailsAt != "" && m.GetSpec().GetProvider() == w.FailsAt {
+		return m.GetStatus().GetStandby() == nil
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.services[id]

@@ -60,6 +60,8 @@ type Config struct {
 	Restart time.Duration
 	// Crashes says, by the number of files, how long after its start a service falls into a crash loop. Default: never.
 	Crashes map[int]time.Duration
+	// FailsAt names a provider at which every service that is started falls into a crash loop. Default: none.
+	FailsAt string
 	// Tick is how often agents do their next step. Default: 500ms.
 	Tick time.Duration
 	// Loop changes the configuration of each server's loop; nil leaves it.

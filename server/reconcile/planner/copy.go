@@ -2,10 +2,24 @@ package planner
 
 import (
 	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// copySubject is the subject of an heir's failure to copy its slot's data.
+	copySubject = "copy"
+	// withoutHolder says what becomes of a slot whose holder dies during the copy.
+	withoutHolder = "unless that returns, a new machine starts on the old disks, and moves later"
+	// strandedAfter is how long a machine that its pool has left may fail before its data is fetched from it as it is.
+	strandedAfter = 30 * time.Second
 )
 
 // copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
@@ -21,6 +35,8 @@ func (p *planner) copyObstacle(b *budget, s *slot) string {
 		return fmt.Sprintf("kept disk %d cannot be copied: list its file system under filesystems, or set rollout.moveData to drain", bare)
 	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
 		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
+	case s.holder.GetStatus().GetPhase() == unreachable:
+		return "the copy of its data waits for its silent agent; " + withoutHolder
 	case c.GetError() != "":
 		p.warn("CopyFailing", b.name, s.heir, c.GetError())
 		return "the copy of its data fails, and is tried again: " + c.GetError()
@@ -30,6 +46,29 @@ func (p *planner) copyObstacle(b *budget, s *slot) string {
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""
+}
+
+// copyFailure returns why the first pass of a slot's copy fails, or nil. The silence of its holder is not the fault of the move.
+func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
+	cause := state.CopyProgress(s.holder, s.heir).GetError()
+	if !s.copies || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
+		return nil
+	}
+	f := &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: copySubject, Cause: cause, Since: timestamppb.New(p.now),
+		Next: "the old machine keeps the slot, and the agents keep trying", Command: "provisionr rollout status " + s.holder.GetSpec().GetPool(),
+	}
+	if shown := s.heir.GetStatus().GetFailure(); shown.GetSubject() == copySubject {
+		f.Since = shown.GetSince()
+	}
+	return f
+}
+
+// stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
+// taken writes, so it must not be deleted: it is degraded, and moves like any other.
+func (p *planner) stranded(b *budget, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
+	return f != nil && p.Snapshot.Recovers(b.poolFor(p, m), m) &&
+		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
 // copyProgress describes a pass that is under way.
@@ -57,6 +96,8 @@ func (p *planner) abortsCopy(b *budget, s *slot) bool {
 	switch c, limit := state.CopyProgress(s.holder, s.heir), change.Deadline(b.rollout.Policy); {
 	case !s.living() && s.heir.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
+	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
+		why = "its agent fell silent in the final pass; " + withoutHolder
 	case c.GetError() != "":
 		why = c.GetError()
 	case !p.due(since.AsTime().Add(limit)):

@@ -19,7 +19,9 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
 	case gone:
-		if p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.mayStillExist(m) {
+		// Until the slot serves again, the record says which disks it last served from.
+		needed := state.Served(m) && b.slots[m.GetSpec().GetIndex()].row.GetDisksWith() != nil
+		if !needed && p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.mayStillExist(m) {
 			p.add(Action{Op: Forget, Machine: m.GetMetadata().GetName()})
 		}
 		return
@@ -219,7 +221,10 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
 			objection = nil
 		}
-		d = p.diagnose(b, m, objection)
+		if d = p.diagnose(b, m, objection); p.stranded(b, m, d.failure) {
+			p.moveFor(m, degraded, d, time.Time{})
+			return
+		}
 		// The cause may be outside the machine, such as a time server. Show it as the reason.
 		if objection != nil && status.GetReason() != findings.Line(d.failure) && !p.passed(status.GetDeadline()) {
 			p.moveFor(m, converging, d, status.GetDeadline().AsTime())
@@ -235,7 +240,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	if p.passed(status.GetDeadline()) {
 		switch {
 		case p.extendAfterRestore(m):
-		case state.Served(m):
+		case state.Served(m), status.GetPhase() == converging && p.Snapshot.Recovers(b.poolFor(p, m), m):
 			// It may hold data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(b, m), p.now)
 			d.failure.Next = "the agent keeps trying"

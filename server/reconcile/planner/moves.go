@@ -44,6 +44,9 @@ func (p *planner) checkMoves(b *budget, s *slot) {
 	phase := m.GetStatus().GetPhase()
 	if s.moves && (phase == ready || phase == degraded || phase == draining || s.heir != nil) {
 		s.outdated = p.outdated(b, m)
+		if pool := b.poolFor(p, m); s.outdated == "" && (phase != ready || s.heir != nil) && p.Snapshot.Recovers(pool, m) {
+			s.outdated = p.Snapshot.Misplaced(pool, m)
+		}
 	}
 }
 
@@ -64,7 +67,9 @@ func (p *planner) planArrival(b *budget, s *slot) {
 		return
 	}
 	var d diagnosis
-	d.failure, s.prepared = p.crossingObstacle(s)
+	if d.failure, s.prepared = p.crossingObstacle(s); d.failure == nil {
+		d.failure = p.copyFailure(s)
+	}
 	p.showUntil(m, d, nil)
 }
 
@@ -175,6 +180,9 @@ func (b *budget) describeMove(p *planner, s *slot, out *change.Slot) {
 		if s.holder != nil && LiveRecord(m) && state.PlaceOf(m) != state.PlaceOf(s.holder) {
 			out.Remains = fmt.Sprintf("machine %s at %s is %s", m.GetMetadata().GetName(), state.PlaceOf(m), state.PhaseName(m.GetStatus().GetPhase()))
 		}
+	}
+	if s.row.GetDisksWith() != nil && s.holder != nil && p.Snapshot.Recovers(b.poolFor(p, s.holder), s.holder) {
+		out.Failure = nil // What fails in a place that the generation has left says nothing about it.
 	}
 	if !s.awaitsHeir(s.holder) {
 		return
