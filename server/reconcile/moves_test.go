@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
@@ -344,6 +345,18 @@ func TestMoveTakesTheLeaderLast(t *testing.T) {
 		m.after("SlotHandedOver", 2)
 		if m.Read().Slot("web-1").GetHolder() != leader {
 			t.Errorf("the leader was not the last to move:\n%s", m.Describe())
+		}
+		m.arrives("b")
+	})
+}
+
+func TestAnotherTurnEndsDuringAMove(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		m.to("b")
+		m.after("MachineCreated", 4)
+		turn := &raftlogv1.BeginTurn{Id: m.Read().Slot("web-1").GetHolder(), Reason: "a step", Deadline: timestamppb.New(time.Now().Add(time.Minute))}
+		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: turn}}); err != nil {
+			t.Fatal(err)
 		}
 		m.arrives("b")
 	})

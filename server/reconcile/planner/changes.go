@@ -247,7 +247,7 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 	if p.Snapshot.RunHold(m) != nil {
 		return change.Want{}
 	}
-	if s.cleared {
+	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
 		return b.moveTurn(p, s)
 	}
 	if why := p.outdated(b, m); why != "" {

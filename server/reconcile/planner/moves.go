@@ -187,7 +187,8 @@ func (b *budget) describeMove(p *planner, s *slot, out *change.Slot) {
 	if !s.awaitsHeir(s.holder) {
 		return
 	}
-	out.Wanted, out.AtRest, out.Behind = state.Wanted(b.pool, s.holder), false, time.Time{}
+	// It is at rest only to end a turn that it has for something else, such as a workflow's step.
+	out.Wanted, out.AtRest, out.Behind = state.Wanted(b.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
 	if out.Proven == out.Wanted {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
 	}
