@@ -2,7 +2,6 @@ package machine
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -55,7 +55,7 @@ type execPrinter struct {
 }
 
 func newExecPrinter(s render.Streams, l layout, expected []string) *execPrinter {
-	return &execPrinter{streams: s, layout: l, results: map[string]*machineResult{}, queue: slices.SortedFunc(slices.Values(expected), render.CompareSlots)}
+	return &execPrinter{streams: s, layout: l, results: map[string]*machineResult{}, queue: slices.SortedFunc(slices.Values(expected), fold.Compare)}
 }
 
 func (p *execPrinter) add(m *provisionrv1.ExecResponse) error {
@@ -99,7 +99,7 @@ func (p *execPrinter) add(m *provisionrv1.ExecResponse) error {
 }
 
 func (p *execPrinter) sorted() []*machineResult {
-	return slices.SortedFunc(maps.Values(p.results), func(a, b *machineResult) int { return render.CompareSlots(a.name, b.name) })
+	return slices.SortedFunc(maps.Values(p.results), func(a, b *machineResult) int { return fold.Compare(a.name, b.name) })
 }
 
 func (p *execPrinter) print(r *machineResult) {
@@ -148,14 +148,12 @@ func (p *execPrinter) printGroups() {
 		stdout, stderr [sha256.Size]byte
 		code           session.Exit
 	}
-	names := map[outcome][]string{}
-	for _, r := range p.sorted() {
-		key := outcome{sha256.Sum256(r.stdout), sha256.Sum256(r.stderr), r.code}
-		names[key] = append(names[key], r.name)
+	key := func(r *machineResult) outcome {
+		return outcome{sha256.Sum256(r.stdout), sha256.Sum256(r.stderr), r.code}
 	}
-	for _, group := range slices.SortedFunc(maps.Values(names), func(a, b []string) int { return cmp.Or(len(b)-len(a), render.CompareSlots(a[0], b[0])) }) {
-		r := p.results[group[0]]
-		title := fmt.Sprintf("== %s (%s, exit %d)", render.FoldSlots(group), render.Counted(len(group), "machine"), r.code)
+	for _, group := range fold.By(p.sorted(), func(r *machineResult) string { return r.name }, key) {
+		r := group.Items[0]
+		title := fmt.Sprintf("== %s (%s, exit %d)", fold.Names(group.Names), render.Counted(len(group.Names), "machine"), r.code)
 		fmt.Fprintln(p.streams.Out, render.Bold.Paint(title, render.Colours(p.streams.Out)))
 		writePrefixed(p.streams.Out, "", r.stdout, true)
 		writePrefixed(p.streams.Err, "", r.stderr, true)
@@ -172,10 +170,10 @@ func (p *execPrinter) summary(all []string) string {
 	text := fmt.Sprintf("%s: %d succeeded", render.Counted(len(p.results)+len(skipped), "machine"), len(byCode[0]))
 	delete(byCode, 0)
 	for _, code := range slices.Sorted(maps.Keys(byCode)) {
-		text += fmt.Sprintf(", %d failed with %d (%s)", len(byCode[code]), code, render.FoldSlots(byCode[code]))
+		text += fmt.Sprintf(", %d failed with %d (%s)", len(byCode[code]), code, fold.Names(byCode[code]))
 	}
 	if len(skipped) > 0 {
-		text += fmt.Sprintf(", %d not running (%s)", len(skipped), render.FoldSlots(skipped))
+		text += fmt.Sprintf(", %d not running (%s)", len(skipped), fold.Names(skipped))
 	}
 	return text
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 // completionTimeout keeps an unreachable cluster from freezing the shell.
@@ -59,7 +59,7 @@ func CompleteSelector(o *session.Options) cobra.CompletionFunc {
 		machines := liveNames(cmd.Context(), o, Kind("machines"))
 		var pools []string
 		for _, name := range machines {
-			prefix, _ := render.SplitSlot(name)
+			prefix, _ := fold.Split(name)
 			pools = append(pools, "pool/"+strings.TrimSuffix(prefix, "-"))
 		}
 		return completions("", slices.Concat([]string{"all"}, slices.Compact(pools), machines), typed), cobra.ShellCompDirectiveNoFileComp

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -81,7 +82,7 @@ func runWatch(ctx context.Context, c *session.Client, s render.Streams, r Resour
 	var before Set
 	return Watch(ctx, c, r, f, names, func(now Set) (bool, error) {
 		changes := changesBetween(before, now)
-		slices.SortStableFunc(changes, func(a, b objectChange) int { return render.CompareSlots(v.Name(a.object), v.Name(b.object)) })
+		slices.SortStableFunc(changes, func(a, b objectChange) int { return fold.Compare(v.Name(a.object), v.Name(b.object)) })
 		before = maps.Clone(now)
 		return false, write(changes)
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 // goal is a generation of a pool that a command waits for.
@@ -97,7 +98,7 @@ func (w *poolWaiter) reached(ctx context.Context, g *goal, now scene) (bool, err
 	}
 	doubted, err := inDoubt(ctx, w.client, g.pool)
 	if len(doubted) > 0 {
-		w.display.note("waiting for the agent of " + render.FoldSlots(doubted))
+		w.display.note("waiting for the agent of " + fold.Names(doubted))
 	}
 	return err == nil && len(doubted) == 0, err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/query"
 )
 
@@ -109,7 +110,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		}
 	}
 	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
-		slices.SortFunc(pending, render.CompareSlots)
+		slices.SortFunc(pending, fold.Compare)
 		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, render.Short(strings.Join(pending, ", "), 200)).
 			WithHint("`provisionr get %s` shows the current state", r.Name)
 	}
