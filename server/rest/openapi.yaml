@@ -759,6 +759,37 @@ paths:
       tags:
         - Machine
       x-role: viewer
+  /v1/machines/{name}/usage:
+    get:
+      description: GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+      operationId: GetMachineUsage
+      parameters:
+        - example: web-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - in: query
+          name: consistency
+          schema:
+            anyOf:
+              - $ref: '#/components/schemas/Consistency'
+              - type: integer
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/MachineUsage'
+          description: Success.
+      tags:
+        - Machine
+      x-role: viewer
   /v1/machines/{name}/userdata:
     get:
       description: GetUserData returns the cloud-init user-data of a machine. Its tokens are placeholders, unless the machine belongs to a static provider, has an address and has not joined yet.
@@ -1029,7 +1060,7 @@ paths:
           application/json:
             schema:
               $ref: '#/components/schemas/UpgradeAgentsBody'
-        required: true
+        required: false
       responses:
         4XX:
           $ref: '#/components/responses/Problem'
@@ -1446,6 +1477,11 @@ paths:
             anyOf:
               - $ref: '#/components/schemas/Consistency'
               - type: integer
+        - description: A machine ID. If set, only the proofs about this machine are returned, with that machine and its observers.
+          in: query
+          name: machine
+          schema:
+            type: string
       responses:
         4XX:
           $ref: '#/components/responses/Problem'
@@ -2403,6 +2439,30 @@ paths:
             application/json:
               schema:
                 $ref: '#/components/schemas/WriteResponse'
+          description: Success.
+      tags:
+        - Access
+      x-role: viewer
+  /v1/session:link:
+    post:
+      description: CreateSignInLink returns a link that signs a browser in to the console with the caller's rights. It works once, within a minute.
+      operationId: CreateSignInLink
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/CreateSignInLinkBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/CreateSignInLinkResponse'
           description: Success.
       tags:
         - Access
@@ -4045,6 +4105,14 @@ components:
           maxItems: 1000
           minItems: 1
           type: array
+        origins:
+          additionalProperties:
+            $ref: '#/components/schemas/OriginInput'
+          description: Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
+          maxProperties: 1000
+          type:
+            - object
+            - "null"
         requestId:
           description: 'An idempotency key: a repeated request with the same ID has no further effect. Default: generated.'
           maxLength: 64
@@ -4558,6 +4626,43 @@ components:
           description: The role on the whole cluster. Unspecified for a caller that has roles only on single pools.
         traceParent:
           description: The W3C traceparent of the request, if it was traced.
+          type:
+            - string
+            - "null"
+      type: object
+    CertificateOrigin:
+      description: CertificateOrigin identifies a client certificate.
+      properties:
+        authority:
+          description: The pin of the authority that issued it.
+          type: string
+        fingerprint:
+          description: The fingerprint of its key.
+          type: string
+        serial:
+          description: The serial number in hexadecimal.
+          type: string
+      required:
+        - serial
+        - fingerprint
+        - authority
+      type: object
+    CertificateOriginInput:
+      additionalProperties: false
+      description: CertificateOrigin identifies a client certificate.
+      properties:
+        authority:
+          description: The pin of the authority that issued it.
+          type:
+            - string
+            - "null"
+        fingerprint:
+          description: The fingerprint of its key.
+          type:
+            - string
+            - "null"
+        serial:
+          description: The serial number in hexadecimal.
           type:
             - string
             - "null"
@@ -5515,6 +5620,32 @@ components:
       required:
         - token
       type: object
+    CreateSignInLinkBody:
+      additionalProperties: false
+      properties:
+        page:
+          description: 'The page of the console to show after signing in, for example /pools/web. Default: the overview.'
+          maxLength: 1024
+          type:
+            - string
+            - "null"
+      type: object
+    CreateSignInLinkResponse:
+      properties:
+        expires:
+          description: When the link stops working.
+          format: date-time
+          type: string
+        name:
+          description: The name under which the link is listed among the tokens and in the audit trail.
+          type: string
+        path:
+          description: The link's path and query, to be appended to the address of any server. It holds a secret.
+          type: string
+      required:
+        - path
+        - name
+      type: object
     CreateTokenBody:
       additionalProperties: false
       properties:
@@ -5973,6 +6104,30 @@ components:
         - path
         - urls
       type: object
+    EarlierSecretUse:
+      description: EarlierSecretUse says that a pool uses an earlier value of a secret.
+      properties:
+        machines:
+          description: The number of machines that are meant to have it now.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        pool:
+          type: string
+        revision:
+          description: The secret's revision.
+          pattern: ^-?[0-9]+$
+          type: string
+        stays:
+          description: True if the pool's current generation uses it, so that no rollout will replace it.
+          type: boolean
+      required:
+        - pool
+        - revision
+        - machines
+        - stays
+      type: object
     EgressRule:
       description: EgressRule allows outbound connections. Once a pool has an egress rule, connections that match none are rejected.
       properties:
@@ -6219,10 +6374,21 @@ components:
           minItems: 1
           type: array
         selector:
-          description: A machine (by ID, slot or FQDN), pool/NAME or all.
+          description: A machine (by ID, slot or FQDN), pool/NAME or all. Give either this or selectors.
           maxLength: 255
-          minLength: 1
-          type: string
+          type:
+            - string
+            - "null"
+        selectors:
+          description: Several machines or pools, each named as in selector. A machine that is named twice counts once.
+          items:
+            maxLength: 255
+            minLength: 1
+            type: string
+          maxItems: 10000
+          type:
+            - array
+            - "null"
         stdin:
           contentEncoding: base64
           description: The command's standard input, at most 1 MiB.
@@ -6236,7 +6402,6 @@ components:
             - string
             - "null"
       required:
-        - selector
         - command
       type: object
     ExecResponse:
@@ -9348,6 +9513,45 @@ components:
             - type: "null"
           description: Waits for a condition.
       type: object
+    MachineUsage:
+      description: MachineUsage is what a machine uses now. What its agent cannot measure is unset.
+      properties:
+        cpuBusy:
+          description: The share of all CPUs that is in use, from 0 to 1.
+          type: number
+        cpus:
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        filesystems:
+          description: The root file system and the mounted local disks.
+          items:
+            $ref: '#/components/schemas/DiskUsage'
+          type: array
+        memoryAvailableBytes:
+          description: The memory that programs can still get, including caches that the kernel would drop.
+          pattern: ^-?[0-9]+$
+          type: string
+        memoryBytes:
+          pattern: ^-?[0-9]+$
+          type: string
+        services:
+          description: The systemd units of the pool's services.
+          items:
+            $ref: '#/components/schemas/ServiceState'
+          type: array
+        uptime:
+          description: The time since the machine booted.
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+      required:
+        - cpus
+        - memoryBytes
+        - memoryAvailableBytes
+        - filesystems
+        - services
+      type: object
     MachineWork:
       description: MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required.
       properties:
@@ -10501,6 +10705,69 @@ components:
       required:
         - release
       type: object
+    Origin:
+      description: Origin says where a pool's manifest is kept outside the cluster. The next apply from there overwrites other changes.
+      properties:
+        at:
+          description: When it was applied. Output only.
+          format: date-time
+          type: string
+        file:
+          description: The file or directory, as it was named to the program. Empty if it is not known.
+          type: string
+        generation:
+          description: The pool's generation after that apply. Output only.
+          pattern: ^-?[0-9]+$
+          type: string
+        tool:
+          description: The program that applied the manifest, for example provisionr or OpenTofu.
+          type: string
+        user:
+          description: Who applied it. Output only.
+          type: string
+      required:
+        - tool
+        - file
+        - user
+        - generation
+      type: object
+    OriginInput:
+      additionalProperties: false
+      description: Origin says where a pool's manifest is kept outside the cluster. The next apply from there overwrites other changes.
+      properties:
+        at:
+          description: When it was applied. Output only.
+          format: date-time
+          type:
+            - string
+            - "null"
+        file:
+          description: The file or directory, as it was named to the program. Empty if it is not known.
+          maxLength: 1024
+          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
+          type:
+            - string
+            - "null"
+        generation:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: The pool's generation after that apply. Output only.
+        tool:
+          description: The program that applied the manifest, for example provisionr or OpenTofu.
+          maxLength: 63
+          pattern: ^[^\x00-\x1f\x7f-\x9f]*$
+          type:
+            - string
+            - "null"
+        user:
+          description: Who applied it. Output only.
+          type:
+            - string
+            - "null"
+      type: object
     OsPolicy:
       description: OsPolicy controls operating system upgrades, reboots and mandatory access control.
       properties:
@@ -11089,6 +11356,9 @@ components:
         metadata:
           $ref: '#/components/schemas/Metadata'
           description: The pool's name and labels. Its machines are named NAME-1, NAME-2 and so on.
+        origin:
+          $ref: '#/components/schemas/Origin'
+          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
         rollout:
           $ref: '#/components/schemas/Rollout'
           description: The progress of the current generation. Output only.
@@ -11196,6 +11466,11 @@ components:
         metadata:
           $ref: '#/components/schemas/MetadataInput'
           description: The pool's name and labels. Its machines are named NAME-1, NAME-2 and so on.
+        origin:
+          anyOf:
+            - $ref: '#/components/schemas/OriginInput'
+            - type: "null"
+          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
         rollout:
           anyOf:
             - $ref: '#/components/schemas/RolloutInput'
@@ -12238,6 +12513,9 @@ components:
         metadata:
           $ref: '#/components/schemas/Metadata'
           description: The provider's name and labels.
+        outage:
+          $ref: '#/components/schemas/ProviderOutage'
+          description: The present or last time that the provider did not answer. Output only.
         spec:
           $ref: '#/components/schemas/ProviderSpec'
           description: The provider's type and settings.
@@ -12296,6 +12574,11 @@ components:
         metadata:
           $ref: '#/components/schemas/MetadataInput'
           description: The provider's name and labels.
+        outage:
+          anyOf:
+            - $ref: '#/components/schemas/ProviderOutageInput'
+            - type: "null"
+          description: The present or last time that the provider did not answer. Output only.
         spec:
           $ref: '#/components/schemas/ProviderSpecInput'
           description: The provider's type and settings.
@@ -12307,6 +12590,45 @@ components:
       required:
         - metadata
         - spec
+      type: object
+    ProviderOutage:
+      description: ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+      properties:
+        cause:
+          description: The error with which it began.
+          type: string
+        ended:
+          description: When the provider answered again. Unset while the outage lasts.
+          format: date-time
+          type: string
+        since:
+          description: When it began.
+          format: date-time
+          type: string
+      required:
+        - cause
+      type: object
+    ProviderOutageInput:
+      additionalProperties: false
+      description: ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+      properties:
+        cause:
+          description: The error with which it began.
+          type:
+            - string
+            - "null"
+        ended:
+          description: When the provider answered again. Unset while the outage lasts.
+          format: date-time
+          type:
+            - string
+            - "null"
+        since:
+          description: When it began.
+          format: date-time
+          type:
+            - string
+            - "null"
       type: object
     ProviderSettings:
       description: ProviderSettings replace a pool's own settings for its machines at one provider.
@@ -14256,6 +14578,10 @@ components:
     Secret:
       description: Secret is a value that manifests refer to by name. It is stored encrypted, and the API never returns it.
       properties:
+        changed:
+          description: When the current value was set. Unset if that was before feature level 6.
+          format: date-time
+          type: string
         ciphertext:
           contentEncoding: base64
           description: The value, encrypted with the cluster's data key. Never leaves the servers.
@@ -14284,6 +14610,15 @@ components:
     SecretInfo:
       description: SecretInfo describes a secret without revealing its value.
       properties:
+        changed:
+          description: When the current value was set. Unset if that is not known.
+          format: date-time
+          type: string
+        earlier:
+          description: The pools that still use an earlier value, because a rollout has not finished or was undone.
+          items:
+            $ref: '#/components/schemas/EarlierSecretUse'
+          type: array
         metadata:
           $ref: '#/components/schemas/Metadata'
         pools:
@@ -14294,14 +14629,33 @@ components:
         revision:
           pattern: ^-?[0-9]+$
           type: string
+        workflows:
+          description: The workflows that name the secret.
+          items:
+            type: string
+          type: array
+        zones:
+          description: The zones whose transfer keys use the secret.
+          items:
+            type: string
+          type: array
       required:
         - revision
         - pools
+        - workflows
+        - zones
+        - earlier
       type: object
     SecretInput:
       additionalProperties: false
       description: Secret is a value that manifests refer to by name. It is stored encrypted, and the API never returns it.
       properties:
+        changed:
+          description: When the current value was set. Unset if that was before feature level 6.
+          format: date-time
+          type:
+            - string
+            - "null"
         ciphertext:
           contentEncoding: base64
           description: The value, encrypted with the cluster's data key. Never leaves the servers.
@@ -14794,9 +15148,40 @@ components:
       required:
         - target
       type: object
+    ServiceState:
+      description: ServiceState is the state of a systemd unit.
+      properties:
+        detail:
+          description: systemd's substate, such as running, exited or auto-restart.
+          type: string
+        restarts:
+          description: How often systemd has restarted the unit since it was last started on purpose.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        since:
+          description: When the state began.
+          format: date-time
+          type: string
+        state:
+          description: systemd's active state, such as active, inactive or failed.
+          type: string
+        unit:
+          description: For example nginx.service.
+          type: string
+      required:
+        - unit
+        - state
+        - detail
+        - restarts
+      type: object
     SessionOrigin:
       description: SessionOrigin records how a session began. The session ends when its origin is no longer valid.
       properties:
+        certificate:
+          $ref: '#/components/schemas/CertificateOrigin'
+          description: The client certificate that asked for the sign-in link, if one did.
         claim:
           description: 'The entry of the user''s spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.'
           type: string
@@ -14815,6 +15200,11 @@ components:
       additionalProperties: false
       description: SessionOrigin records how a session began. The session ends when its origin is no longer valid.
       properties:
+        certificate:
+          anyOf:
+            - $ref: '#/components/schemas/CertificateOriginInput'
+            - type: "null"
+          description: The client certificate that asked for the sign-in link, if one did.
         claim:
           description: 'The entry of the user''s spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.'
           type:
@@ -14847,6 +15237,25 @@ components:
           type: string
       required:
         - previous
+      type: object
+    SignInLink:
+      description: SignInLink describes the session that a link's code can be exchanged for.
+      properties:
+        sessionExpires:
+          description: When that session ends.
+          format: date-time
+          type: string
+      type: object
+    SignInLinkInput:
+      additionalProperties: false
+      description: SignInLink describes the session that a link's code can be exchanged for.
+      properties:
+        sessionExpires:
+          description: When that session ends.
+          format: date-time
+          type:
+            - string
+            - "null"
       type: object
     SignSshKeyBody:
       additionalProperties: false
@@ -15912,8 +16321,14 @@ components:
         expires:
           format: date-time
           type: string
+        link:
+          $ref: '#/components/schemas/SignInLink'
+          description: Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
         metadata:
           $ref: '#/components/schemas/Metadata'
+        parent:
+          description: The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+          type: string
         pools:
           description: If set, the token is valid only for these pools.
           items:
@@ -15936,6 +16351,7 @@ components:
         - role
         - secretSha256
         - pools
+        - parent
       type: object
     TokenInput:
       additionalProperties: false
@@ -15946,10 +16362,20 @@ components:
           type:
             - string
             - "null"
+        link:
+          anyOf:
+            - $ref: '#/components/schemas/SignInLinkInput'
+            - type: "null"
+          description: Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
         metadata:
           anyOf:
             - $ref: '#/components/schemas/MetadataInput'
             - type: "null"
+        parent:
+          description: The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+          type:
+            - string
+            - "null"
         pools:
           description: If set, the token is valid only for these pools.
           items:
@@ -16282,18 +16708,27 @@ components:
       additionalProperties: false
       properties:
         selector:
-          description: A machine (by ID, slot or FQDN), pool/NAME or all.
+          description: A machine (by ID, slot or FQDN), pool/NAME or all. Give either this or selectors.
           maxLength: 255
-          minLength: 1
-          type: string
+          type:
+            - string
+            - "null"
+        selectors:
+          description: Several machines or pools, each named as in selector. A machine that is named twice counts once.
+          items:
+            maxLength: 255
+            minLength: 1
+            type: string
+          maxItems: 10000
+          type:
+            - array
+            - "null"
         timeout:
           description: 'How long to wait for each agent to reconnect. Default: 180s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
             - "null"
-      required:
-        - selector
       type: object
     UpgradeAgentsResponse:
       properties:

@@ -320,7 +320,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95, 0}
 }
 
 type ConfirmRequest struct {
@@ -2046,7 +2046,9 @@ func (*Answer_Measurement) isAnswer_Kind() {}
 
 // Measure asks the agent for its machine's current resource usage.
 type Measure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also measure CPU use and the services, which takes a moment.
+	Activity      bool `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2081,6 +2083,13 @@ func (*Measure) Descriptor() ([]byte, []int) {
 	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
+func (x *Measure) GetActivity() bool {
+	if x != nil {
+		return x.Activity
+	}
+	return false
+}
+
 type Measurement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machine's clock.
@@ -2090,7 +2099,12 @@ type Measurement struct {
 	MemoryBytes          uint64  `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	MemoryAvailableBytes uint64  `protobuf:"varint,4,opt,name=memory_available_bytes,json=memoryAvailableBytes,proto3" json:"memory_available_bytes,omitempty"`
 	// The root file system and the mounted local disks.
-	Filesystems   []*FilesystemUsage `protobuf:"bytes,5,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	Filesystems []*FilesystemUsage `protobuf:"bytes,5,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	// The rest is set only if activity was asked for. The share of all CPUs that was in use just now, from 0 to 1.
+	CpuBusy       *float64        `protobuf:"fixed64,6,opt,name=cpu_busy,json=cpuBusy,proto3,oneof" json:"cpu_busy,omitempty"`
+	Cpus          uint32          `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	UptimeSeconds uint64          `protobuf:"varint,8,opt,name=uptime_seconds,json=uptimeSeconds,proto3" json:"uptime_seconds,omitempty"`
+	Services      []*UnitActivity `protobuf:"bytes,9,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2160,6 +2174,111 @@ func (x *Measurement) GetFilesystems() []*FilesystemUsage {
 	return nil
 }
 
+func (x *Measurement) GetCpuBusy() float64 {
+	if x != nil && x.CpuBusy != nil {
+		return *x.CpuBusy
+	}
+	return 0
+}
+
+func (x *Measurement) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *Measurement) GetUptimeSeconds() uint64 {
+	if x != nil {
+		return x.UptimeSeconds
+	}
+	return 0
+}
+
+func (x *Measurement) GetServices() []*UnitActivity {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+// UnitActivity is provisionr.v1.ServiceState.
+type UnitActivity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unit          string                 `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	Restarts      uint32                 `protobuf:"varint,5,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnitActivity) Reset() {
+	*x = UnitActivity{}
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnitActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnitActivity) ProtoMessage() {}
+
+func (x *UnitActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnitActivity.ProtoReflect.Descriptor instead.
+func (*UnitActivity) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *UnitActivity) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *UnitActivity) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *UnitActivity) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *UnitActivity) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *UnitActivity) GetRestarts() uint32 {
+	if x != nil {
+		return x.Restarts
+	}
+	return 0
+}
+
 type FilesystemUsage struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Path           string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -2174,7 +2293,7 @@ type FilesystemUsage struct {
 
 func (x *FilesystemUsage) Reset() {
 	*x = FilesystemUsage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2186,7 +2305,7 @@ func (x *FilesystemUsage) String() string {
 func (*FilesystemUsage) ProtoMessage() {}
 
 func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2199,7 +2318,7 @@ func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemUsage.ProtoReflect.Descriptor instead.
 func (*FilesystemUsage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FilesystemUsage) GetPath() string {
@@ -2246,7 +2365,7 @@ type ReachList struct {
 
 func (x *ReachList) Reset() {
 	*x = ReachList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2377,7 @@ func (x *ReachList) String() string {
 func (*ReachList) ProtoMessage() {}
 
 func (x *ReachList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2390,7 @@ func (x *ReachList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachList.ProtoReflect.Descriptor instead.
 func (*ReachList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReachList) GetReached() []*Reach {
@@ -2294,7 +2413,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2425,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2438,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Probe) GetAddress() string {
@@ -2355,7 +2474,7 @@ type Preview struct {
 
 func (x *Preview) Reset() {
 	*x = Preview{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2486,7 @@ func (x *Preview) String() string {
 func (*Preview) ProtoMessage() {}
 
 func (x *Preview) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2499,7 @@ func (x *Preview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preview.ProtoReflect.Descriptor instead.
 func (*Preview) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Preview) GetDesired() *Desired {
@@ -2409,7 +2528,7 @@ type PreviewResult struct {
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2540,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2553,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -2460,7 +2579,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2591,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2604,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 type ResourceList struct {
@@ -2498,7 +2617,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2629,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2642,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -2545,7 +2664,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2676,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2689,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -2599,7 +2718,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2730,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2743,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Reboot) GetReason() string {
@@ -2666,7 +2785,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2797,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2810,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Task) GetId() string {
@@ -2790,7 +2909,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2921,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2934,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TaskResult) GetState() string {
@@ -2912,7 +3031,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3043,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3056,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -2986,7 +3105,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3117,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3130,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -3064,7 +3183,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3076,7 +3195,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3089,7 +3208,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -3132,7 +3251,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3263,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3276,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -3200,7 +3319,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3331,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3344,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -3254,7 +3373,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3385,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3398,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -3310,7 +3429,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3441,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3454,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -3386,7 +3505,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3517,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3530,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Check) GetName() string {
@@ -3500,7 +3619,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3631,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3644,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -3595,7 +3714,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3726,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3739,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Welcome) GetServer() string {
@@ -3665,7 +3784,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3796,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3809,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -3746,7 +3865,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3877,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3890,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Update) GetHash() []byte {
@@ -3830,7 +3949,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +3961,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +3974,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -3894,7 +4013,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4025,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4038,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -3958,7 +4077,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4089,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4102,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Hold) GetReason() string {
@@ -4020,7 +4139,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4151,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4164,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -4073,7 +4192,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4204,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4217,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -4126,7 +4245,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4257,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4270,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Component) GetHash() []byte {
@@ -4228,7 +4347,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4240,7 +4359,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4253,7 +4372,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -4478,7 +4597,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4490,7 +4609,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4503,7 +4622,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -4556,7 +4675,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4687,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4700,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -4650,7 +4769,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4662,7 +4781,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4675,7 +4794,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *VpnMember) GetName() string {
@@ -4766,7 +4885,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +4897,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +4910,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -4830,7 +4949,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +4961,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +4974,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *VpnNode) GetName() string {
@@ -4960,7 +5079,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5091,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5104,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -5015,7 +5134,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5146,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5159,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BakeResult) GetError() string {
@@ -5067,7 +5186,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5079,7 +5198,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5092,7 +5211,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -5158,7 +5277,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5170,7 +5289,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5183,7 +5302,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -5435,7 +5554,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5566,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5579,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Command) GetName() string {
@@ -5576,7 +5695,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5588,7 +5707,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5601,7 +5720,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Timer) GetName() string {
@@ -5658,7 +5777,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5789,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5802,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Certificate) GetPath() string {
@@ -5729,7 +5848,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5741,7 +5860,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5754,7 +5873,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Repository) GetName() string {
@@ -5819,7 +5938,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +5950,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +5963,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Package) GetName() string {
@@ -5901,7 +6020,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5913,7 +6032,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5926,7 +6045,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Download) GetPath() string {
@@ -6012,7 +6131,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6024,7 +6143,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6037,7 +6156,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Group) GetName() string {
@@ -6082,7 +6201,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6213,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6226,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -6149,7 +6268,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6161,7 +6280,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6174,7 +6293,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *KernelModule) GetName() string {
@@ -6208,7 +6327,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6220,7 +6339,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6233,7 +6352,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -6266,7 +6385,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6278,7 +6397,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6291,7 +6410,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -6355,7 +6474,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6367,7 +6486,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6380,7 +6499,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -6415,7 +6534,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6427,7 +6546,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6440,7 +6559,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Route) GetTo() string {
@@ -6477,7 +6596,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6608,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6621,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -6561,7 +6680,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6573,7 +6692,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6586,7 +6705,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *File) GetPath() string {
@@ -6764,7 +6883,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6776,7 +6895,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6789,7 +6908,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -6815,7 +6934,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +6946,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +6959,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Part) GetLine() string {
@@ -6914,7 +7033,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +7045,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7058,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *User) GetName() string {
@@ -7042,7 +7161,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7054,7 +7173,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7067,7 +7186,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -7120,7 +7239,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7132,7 +7251,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7145,7 +7264,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -7214,7 +7333,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7226,7 +7345,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +7358,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -7280,7 +7399,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7292,7 +7411,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7305,7 +7424,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Service) GetName() string {
@@ -7403,7 +7522,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7415,7 +7534,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7428,7 +7547,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Dependency) GetPool() string {
@@ -7461,7 +7580,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7473,7 +7592,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7486,7 +7605,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -7542,7 +7661,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7673,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7686,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -7612,7 +7731,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7624,7 +7743,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7637,7 +7756,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Member) GetName() string {
@@ -7748,7 +7867,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7879,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7892,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -7900,7 +8019,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7912,7 +8031,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7925,7 +8044,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -7960,7 +8079,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7972,7 +8091,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7985,7 +8104,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -8050,7 +8169,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8181,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8194,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -8150,7 +8269,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8162,7 +8281,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8175,7 +8294,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -8205,7 +8324,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8217,7 +8336,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8230,7 +8349,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -8313,7 +8432,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8325,7 +8444,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8338,7 +8457,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -8409,7 +8528,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8421,7 +8540,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8434,7 +8553,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Exec) GetId() string {
@@ -8474,7 +8593,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8605,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8618,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -8525,7 +8644,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8537,7 +8656,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8550,7 +8669,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -8641,7 +8760,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8653,7 +8772,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8666,7 +8785,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Verify) GetId() string {
@@ -8685,7 +8804,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8697,7 +8816,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8710,7 +8829,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -8833,14 +8952,26 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
 	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x129\n" +
 	"\vmeasurement\x18\x14 \x01(\v2\x15.agent.v1.MeasurementH\x00R\vmeasurementB\x06\n" +
-	"\x04kind\"\t\n" +
-	"\aMeasure\"\xe7\x01\n" +
+	"\x04kind\"%\n" +
+	"\aMeasure\x12\x1a\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\"\x83\x03\n" +
 	"\vMeasurement\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04load\x18\x02 \x01(\x01R\x04load\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x124\n" +
 	"\x16memory_available_bytes\x18\x04 \x01(\x04R\x14memoryAvailableBytes\x12;\n" +
-	"\vfilesystems\x18\x05 \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"\xb0\x01\n" +
+	"\vfilesystems\x18\x05 \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\x12\x1e\n" +
+	"\bcpu_busy\x18\x06 \x01(\x01H\x00R\acpuBusy\x88\x01\x01\x12\x12\n" +
+	"\x04cpus\x18\a \x01(\rR\x04cpus\x12%\n" +
+	"\x0euptime_seconds\x18\b \x01(\x04R\ruptimeSeconds\x122\n" +
+	"\bservices\x18\t \x03(\v2\x16.agent.v1.UnitActivityR\bservicesB\v\n" +
+	"\t_cpu_busy\"\x9e\x01\n" +
+	"\fUnitActivity\x12\x12\n" +
+	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\brestarts\x18\x05 \x01(\rR\brestarts\"\xb0\x01\n" +
 	"\x0fFilesystemUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +
@@ -9547,7 +9678,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -9576,245 +9707,248 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Answer)(nil),                 // 24: agent.v1.Answer
 	(*Measure)(nil),                // 25: agent.v1.Measure
 	(*Measurement)(nil),            // 26: agent.v1.Measurement
-	(*FilesystemUsage)(nil),        // 27: agent.v1.FilesystemUsage
-	(*ReachList)(nil),              // 28: agent.v1.ReachList
-	(*Probe)(nil),                  // 29: agent.v1.Probe
-	(*Preview)(nil),                // 30: agent.v1.Preview
-	(*PreviewResult)(nil),          // 31: agent.v1.PreviewResult
-	(*ListResources)(nil),          // 32: agent.v1.ListResources
-	(*ResourceList)(nil),           // 33: agent.v1.ResourceList
-	(*Upgrade)(nil),                // 34: agent.v1.Upgrade
-	(*Reboot)(nil),                 // 35: agent.v1.Reboot
-	(*Task)(nil),                   // 36: agent.v1.Task
-	(*TaskResult)(nil),             // 37: agent.v1.TaskResult
-	(*ReadOutput)(nil),             // 38: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 39: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 40: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 41: agent.v1.TaskFile
-	(*Examine)(nil),                // 42: agent.v1.Examine
-	(*Examination)(nil),            // 43: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 44: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 45: agent.v1.Check
-	(*Hello)(nil),                  // 46: agent.v1.Hello
-	(*Welcome)(nil),                // 47: agent.v1.Welcome
-	(*Desired)(nil),                // 48: agent.v1.Desired
-	(*Update)(nil),                 // 49: agent.v1.Update
-	(*MemberUpdate)(nil),           // 50: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 51: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 52: agent.v1.Hold
-	(*ComponentRef)(nil),           // 53: agent.v1.ComponentRef
-	(*Want)(nil),                   // 54: agent.v1.Want
-	(*Component)(nil),              // 55: agent.v1.Component
-	(*MachineComponent)(nil),       // 56: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 57: agent.v1.Copy
-	(*CopyProgress)(nil),           // 58: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 59: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 60: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 61: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 62: agent.v1.Recipe
-	(*BakeResult)(nil),             // 63: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 64: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 65: agent.v1.PoolComponent
-	(*Command)(nil),                // 66: agent.v1.Command
-	(*Timer)(nil),                  // 67: agent.v1.Timer
-	(*Certificate)(nil),            // 68: agent.v1.Certificate
-	(*Repository)(nil),             // 69: agent.v1.Repository
-	(*Package)(nil),                // 70: agent.v1.Package
-	(*Download)(nil),               // 71: agent.v1.Download
-	(*Group)(nil),                  // 72: agent.v1.Group
-	(*Ssh)(nil),                    // 73: agent.v1.Ssh
-	(*KernelModule)(nil),           // 74: agent.v1.KernelModule
-	(*Swap)(nil),                   // 75: agent.v1.Swap
-	(*Filesystem)(nil),             // 76: agent.v1.Filesystem
-	(*Networking)(nil),             // 77: agent.v1.Networking
-	(*Route)(nil),                  // 78: agent.v1.Route
-	(*OsPolicy)(nil),               // 79: agent.v1.OsPolicy
-	(*File)(nil),                   // 80: agent.v1.File
-	(*Parts)(nil),                  // 81: agent.v1.Parts
-	(*Part)(nil),                   // 82: agent.v1.Part
-	(*User)(nil),                   // 83: agent.v1.User
-	(*Firewall)(nil),               // 84: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 85: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 86: agent.v1.PortRange
-	(*Service)(nil),                // 87: agent.v1.Service
-	(*Dependency)(nil),             // 88: agent.v1.Dependency
-	(*Initializer)(nil),            // 89: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 90: agent.v1.MemberChunk
-	(*Member)(nil),                 // 91: agent.v1.Member
-	(*Report)(nil),                 // 92: agent.v1.Report
-	(*Reclaim)(nil),                // 93: agent.v1.Reclaim
-	(*Failure)(nil),                // 94: agent.v1.Failure
-	(*Facts)(nil),                  // 95: agent.v1.Facts
-	(*ReportAck)(nil),              // 96: agent.v1.ReportAck
-	(*Proof)(nil),                  // 97: agent.v1.Proof
-	(*ResourceChange)(nil),         // 98: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 99: agent.v1.Exec
-	(*ExecCancel)(nil),             // 100: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 101: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 102: agent.v1.Verify
-	(*VerifyDone)(nil),             // 103: agent.v1.VerifyDone
-	nil,                            // 104: agent.v1.Task.EnvironmentEntry
-	nil,                            // 105: agent.v1.Task.SecretsEntry
-	nil,                            // 106: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 107: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 108: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 109: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 110: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 111: agent.v1.Command.EnvironmentEntry
-	nil,                            // 112: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 113: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 114: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 115: google.protobuf.Duration
+	(*UnitActivity)(nil),           // 27: agent.v1.UnitActivity
+	(*FilesystemUsage)(nil),        // 28: agent.v1.FilesystemUsage
+	(*ReachList)(nil),              // 29: agent.v1.ReachList
+	(*Probe)(nil),                  // 30: agent.v1.Probe
+	(*Preview)(nil),                // 31: agent.v1.Preview
+	(*PreviewResult)(nil),          // 32: agent.v1.PreviewResult
+	(*ListResources)(nil),          // 33: agent.v1.ListResources
+	(*ResourceList)(nil),           // 34: agent.v1.ResourceList
+	(*Upgrade)(nil),                // 35: agent.v1.Upgrade
+	(*Reboot)(nil),                 // 36: agent.v1.Reboot
+	(*Task)(nil),                   // 37: agent.v1.Task
+	(*TaskResult)(nil),             // 38: agent.v1.TaskResult
+	(*ReadOutput)(nil),             // 39: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 40: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 41: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 42: agent.v1.TaskFile
+	(*Examine)(nil),                // 43: agent.v1.Examine
+	(*Examination)(nil),            // 44: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 45: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 46: agent.v1.Check
+	(*Hello)(nil),                  // 47: agent.v1.Hello
+	(*Welcome)(nil),                // 48: agent.v1.Welcome
+	(*Desired)(nil),                // 49: agent.v1.Desired
+	(*Update)(nil),                 // 50: agent.v1.Update
+	(*MemberUpdate)(nil),           // 51: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 52: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 53: agent.v1.Hold
+	(*ComponentRef)(nil),           // 54: agent.v1.ComponentRef
+	(*Want)(nil),                   // 55: agent.v1.Want
+	(*Component)(nil),              // 56: agent.v1.Component
+	(*MachineComponent)(nil),       // 57: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 58: agent.v1.Copy
+	(*CopyProgress)(nil),           // 59: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 60: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 61: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 62: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 63: agent.v1.Recipe
+	(*BakeResult)(nil),             // 64: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 65: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 66: agent.v1.PoolComponent
+	(*Command)(nil),                // 67: agent.v1.Command
+	(*Timer)(nil),                  // 68: agent.v1.Timer
+	(*Certificate)(nil),            // 69: agent.v1.Certificate
+	(*Repository)(nil),             // 70: agent.v1.Repository
+	(*Package)(nil),                // 71: agent.v1.Package
+	(*Download)(nil),               // 72: agent.v1.Download
+	(*Group)(nil),                  // 73: agent.v1.Group
+	(*Ssh)(nil),                    // 74: agent.v1.Ssh
+	(*KernelModule)(nil),           // 75: agent.v1.KernelModule
+	(*Swap)(nil),                   // 76: agent.v1.Swap
+	(*Filesystem)(nil),             // 77: agent.v1.Filesystem
+	(*Networking)(nil),             // 78: agent.v1.Networking
+	(*Route)(nil),                  // 79: agent.v1.Route
+	(*OsPolicy)(nil),               // 80: agent.v1.OsPolicy
+	(*File)(nil),                   // 81: agent.v1.File
+	(*Parts)(nil),                  // 82: agent.v1.Parts
+	(*Part)(nil),                   // 83: agent.v1.Part
+	(*User)(nil),                   // 84: agent.v1.User
+	(*Firewall)(nil),               // 85: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 86: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 87: agent.v1.PortRange
+	(*Service)(nil),                // 88: agent.v1.Service
+	(*Dependency)(nil),             // 89: agent.v1.Dependency
+	(*Initializer)(nil),            // 90: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 91: agent.v1.MemberChunk
+	(*Member)(nil),                 // 92: agent.v1.Member
+	(*Report)(nil),                 // 93: agent.v1.Report
+	(*Reclaim)(nil),                // 94: agent.v1.Reclaim
+	(*Failure)(nil),                // 95: agent.v1.Failure
+	(*Facts)(nil),                  // 96: agent.v1.Facts
+	(*ReportAck)(nil),              // 97: agent.v1.ReportAck
+	(*Proof)(nil),                  // 98: agent.v1.Proof
+	(*ResourceChange)(nil),         // 99: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 100: agent.v1.Exec
+	(*ExecCancel)(nil),             // 101: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 102: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 103: agent.v1.Verify
+	(*VerifyDone)(nil),             // 104: agent.v1.VerifyDone
+	nil,                            // 105: agent.v1.Task.EnvironmentEntry
+	nil,                            // 106: agent.v1.Task.SecretsEntry
+	nil,                            // 107: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 108: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 109: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 110: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 111: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 112: agent.v1.Command.EnvironmentEntry
+	nil,                            // 113: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 114: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 115: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 116: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	114, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	114, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	115, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	115, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	46,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	54,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	92,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	101, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	103, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	47,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	55,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	93,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	102, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	104, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	47,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	48,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	55,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	99,  // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	100, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	102, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	96,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	48,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	49,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	56,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	100, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	101, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	103, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	97,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	49,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
-	29,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	30,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	32,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	34,  // 24: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	35,  // 25: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	42,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	36,  // 27: agent.v1.Ask.task:type_name -> agent.v1.Task
-	38,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	50,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	33,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	35,  // 24: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	36,  // 25: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	43,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	37,  // 27: agent.v1.Ask.task:type_name -> agent.v1.Task
+	39,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
 	25,  // 29: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	28,  // 30: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	31,  // 31: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	33,  // 32: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	43,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	37,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	39,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	29,  // 30: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	32,  // 31: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	34,  // 32: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	44,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	38,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	40,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
 	26,  // 36: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	114, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	27,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	5,   // 39: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	48,  // 40: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	55,  // 41: agent.v1.Preview.components:type_name -> agent.v1.Component
-	98,  // 42: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	98,  // 43: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	104, // 44: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	115, // 45: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	115, // 46: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	105, // 47: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	41,  // 48: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	114, // 49: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	114, // 50: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	115, // 51: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	40,  // 52: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	45,  // 53: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	44,  // 54: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	115, // 55: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	114, // 56: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	114, // 57: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 58: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	53,  // 59: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	52,  // 60: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	53,  // 61: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	52,  // 62: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	50,  // 63: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	91,  // 64: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	114, // 65: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	64,  // 66: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	106, // 67: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	59,  // 68: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	107, // 69: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	57,  // 70: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	61,  // 71: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	56,  // 72: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	65,  // 73: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	69,  // 74: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	70,  // 75: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	80,  // 76: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	83,  // 77: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	115, // 78: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	84,  // 79: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	87,  // 80: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	108, // 81: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	71,  // 82: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	72,  // 83: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	73,  // 84: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	109, // 85: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	74,  // 86: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	75,  // 87: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	76,  // 88: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	77,  // 89: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	79,  // 90: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 91: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	45,  // 92: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	66,  // 93: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	67,  // 94: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	68,  // 95: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	110, // 96: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	111, // 97: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	115, // 98: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	112, // 99: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	115, // 100: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	113, // 101: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	78,  // 102: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	81,  // 103: agent.v1.File.parts:type_name -> agent.v1.Parts
-	82,  // 104: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	85,  // 105: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	85,  // 106: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	86,  // 107: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	88,  // 108: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	89,  // 109: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	115, // 110: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	91,  // 111: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	97,  // 112: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	98,  // 113: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	95,  // 114: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	94,  // 115: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	93,  // 116: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	58,  // 117: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 118: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	27,  // 119: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	1,   // 120: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	94,  // 121: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	114, // 122: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	94,  // 123: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	115, // 124: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 125: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 126: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 127: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 128: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 129: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 130: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 131: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 132: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 133: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 134: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 135: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 136: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 137: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 138: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 139: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 140: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 141: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 142: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	134, // [134:143] is the sub-list for method output_type
-	125, // [125:134] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	115, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	28,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	27,  // 39: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	115, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	5,   // 41: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	49,  // 42: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	56,  // 43: agent.v1.Preview.components:type_name -> agent.v1.Component
+	99,  // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	99,  // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	105, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	116, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	116, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	106, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	42,  // 50: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	115, // 51: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	115, // 52: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	116, // 53: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	41,  // 54: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	46,  // 55: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	45,  // 56: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	116, // 57: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	115, // 58: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	115, // 59: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 60: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	54,  // 61: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	53,  // 62: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	54,  // 63: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	53,  // 64: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	51,  // 65: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	92,  // 66: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	115, // 67: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	65,  // 68: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	107, // 69: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	60,  // 70: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	108, // 71: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	58,  // 72: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	62,  // 73: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	57,  // 74: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	66,  // 75: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	70,  // 76: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	71,  // 77: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	81,  // 78: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	84,  // 79: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	116, // 80: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	85,  // 81: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	88,  // 82: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	109, // 83: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	72,  // 84: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	73,  // 85: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	74,  // 86: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	110, // 87: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	75,  // 88: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	76,  // 89: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	77,  // 90: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	78,  // 91: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	80,  // 92: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 93: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	46,  // 94: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	67,  // 95: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	68,  // 96: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	69,  // 97: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	111, // 98: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	112, // 99: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	116, // 100: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	113, // 101: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	116, // 102: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	114, // 103: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	79,  // 104: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	82,  // 105: agent.v1.File.parts:type_name -> agent.v1.Parts
+	83,  // 106: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	86,  // 107: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	86,  // 108: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	87,  // 109: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	89,  // 110: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	90,  // 111: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	116, // 112: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	92,  // 113: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	98,  // 114: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	99,  // 115: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	96,  // 116: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	95,  // 117: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	94,  // 118: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	59,  // 119: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 120: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 121: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	1,   // 122: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	95,  // 123: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	115, // 124: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	95,  // 125: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	116, // 126: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 127: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 128: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 129: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 130: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 131: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 132: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 133: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 134: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 135: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 136: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 137: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 138: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 139: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 140: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 141: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 142: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 143: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 144: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	136, // [136:145] is the sub-list for method output_type
+	127, // [127:136] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -9862,7 +9996,8 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Output)(nil),
 		(*Answer_Measurement)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[77].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[78].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -9871,11 +10006,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[80].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[84].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[98].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[81].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[90].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[95].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[99].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -9887,7 +10022,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -96,7 +96,7 @@ const (
 	MethodScope_METHOD_SCOPE_POOL_NAME MethodScope = 4
 	// It acts on the machine in the request's field name.
 	MethodScope_METHOD_SCOPE_MACHINE_NAME MethodScope = 5
-	// It acts on the request's selector: a machine, or pool/NAME.
+	// It acts on the request's selector or selectors: machines, or pool/NAME.
 	MethodScope_METHOD_SCOPE_SELECTOR MethodScope = 6
 	// It acts on the request's objects, which must all be pools.
 	MethodScope_METHOD_SCOPE_MANIFEST MethodScope = 7
@@ -432,7 +432,11 @@ type Token struct {
 	// If set, the token is valid only for these pools.
 	Pools []string `protobuf:"bytes,6,rep,name=pools,proto3" json:"pools,omitempty"`
 	// Set if the token was created by signing in.
-	Session       *SessionOrigin `protobuf:"bytes,7,opt,name=session,proto3" json:"session,omitempty"`
+	Session *SessionOrigin `protobuf:"bytes,7,opt,name=session,proto3" json:"session,omitempty"`
+	// Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
+	Link *SignInLink `protobuf:"bytes,8,opt,name=link,proto3" json:"link,omitempty"`
+	// The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+	Parent        string `protobuf:"bytes,9,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +520,130 @@ func (x *Token) GetSession() *SessionOrigin {
 	return nil
 }
 
+func (x *Token) GetLink() *SignInLink {
+	if x != nil {
+		return x.Link
+	}
+	return nil
+}
+
+func (x *Token) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
+// SignInLink describes the session that a link's code can be exchanged for.
+type SignInLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When that session ends.
+	SessionExpires *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=session_expires,json=sessionExpires,proto3" json:"session_expires,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *SignInLink) Reset() {
+	*x = SignInLink{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignInLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignInLink) ProtoMessage() {}
+
+func (x *SignInLink) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignInLink.ProtoReflect.Descriptor instead.
+func (*SignInLink) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SignInLink) GetSessionExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SessionExpires
+	}
+	return nil
+}
+
+// CertificateOrigin identifies a client certificate.
+type CertificateOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The serial number in hexadecimal.
+	Serial string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The fingerprint of its key.
+	Fingerprint string `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// The pin of the authority that issued it.
+	Authority     string `protobuf:"bytes,3,opt,name=authority,proto3" json:"authority,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CertificateOrigin) Reset() {
+	*x = CertificateOrigin{}
+	mi := &file_provisionr_v1_access_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateOrigin) ProtoMessage() {}
+
+func (x *CertificateOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_access_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateOrigin.ProtoReflect.Descriptor instead.
+func (*CertificateOrigin) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CertificateOrigin) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *CertificateOrigin) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *CertificateOrigin) GetAuthority() string {
+	if x != nil {
+		return x.Authority
+	}
+	return ""
+}
+
 // SessionOrigin records how a session began. The session ends when its origin is no longer valid.
 type SessionOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -524,14 +652,16 @@ type SessionOrigin struct {
 	// The verified address, or else the name and subject, of the person who signed in through OpenID Connect.
 	Person string `protobuf:"bytes,2,opt,name=person,proto3" json:"person,omitempty"`
 	// The entry of the user's spec.oidc that matched: subject:VALUE, email:VALUE or group:VALUE.
-	Claim         string `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	Claim string `protobuf:"bytes,3,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The client certificate that asked for the sign-in link, if one did.
+	Certificate   *CertificateOrigin `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionOrigin) Reset() {
 	*x = SessionOrigin{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	mi := &file_provisionr_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +673,7 @@ func (x *SessionOrigin) String() string {
 func (*SessionOrigin) ProtoMessage() {}
 
 func (x *SessionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[5]
+	mi := &file_provisionr_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +686,7 @@ func (x *SessionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionOrigin.ProtoReflect.Descriptor instead.
 func (*SessionOrigin) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SessionOrigin) GetToken() string {
@@ -580,6 +710,13 @@ func (x *SessionOrigin) GetClaim() string {
 	return ""
 }
 
+func (x *SessionOrigin) GetCertificate() *CertificateOrigin {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
 // Caller identifies who made a request.
 type Caller struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -597,7 +734,7 @@ type Caller struct {
 
 func (x *Caller) Reset() {
 	*x = Caller{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[6]
+	mi := &file_provisionr_v1_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +746,7 @@ func (x *Caller) String() string {
 func (*Caller) ProtoMessage() {}
 
 func (x *Caller) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[6]
+	mi := &file_provisionr_v1_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +759,7 @@ func (x *Caller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Caller.ProtoReflect.Descriptor instead.
 func (*Caller) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Caller) GetName() string {
@@ -681,7 +818,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_provisionr_v1_access_proto_msgTypes[7]
+	mi := &file_provisionr_v1_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +830,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_access_proto_msgTypes[7]
+	mi := &file_provisionr_v1_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +843,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AuditRecord) GetTime() *timestamppb.Timestamp {
@@ -835,7 +972,7 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\tOidcMatch\x12.\n" +
 	"\bsubjects\x18\x01 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\bsubjects\x12*\n" +
 	"\x06emails\x18\x02 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\x06emails\x12*\n" +
-	"\x06groups\x18\x03 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\x06groups\"\xae\x02\n" +
+	"\x06groups\x18\x03 \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x80\x02\"\ar\x05\x10\x01\x18\xff\x01R\x06groups\"\x81\x03\n" +
 	"\x05Token\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12'\n" +
@@ -843,11 +980,21 @@ const file_provisionr_v1_access_proto_rawDesc = "" +
 	"\rsecret_sha256\x18\x04 \x01(\fR\fsecretSha256\x124\n" +
 	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1a\n" +
 	"\x05pools\x18\x06 \x03(\tB\x04\xb0\xed\x18\x05R\x05pools\x12<\n" +
-	"\asession\x18\a \x01(\v2\x1c.provisionr.v1.SessionOriginB\x04\xb0\xed\x18\x05R\asession\"S\n" +
+	"\asession\x18\a \x01(\v2\x1c.provisionr.v1.SessionOriginB\x04\xb0\xed\x18\x05R\asession\x123\n" +
+	"\x04link\x18\b \x01(\v2\x19.provisionr.v1.SignInLinkB\x04\xb0\xed\x18\x06R\x04link\x12\x1c\n" +
+	"\x06parent\x18\t \x01(\tB\x04\xb0\xed\x18\x06R\x06parent\"Q\n" +
+	"\n" +
+	"SignInLink\x12C\n" +
+	"\x0fsession_expires\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x0esessionExpires\"k\n" +
+	"\x11CertificateOrigin\x12\x16\n" +
+	"\x06serial\x18\x01 \x01(\tR\x06serial\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12\x1c\n" +
+	"\tauthority\x18\x03 \x01(\tR\tauthority\"\x9d\x01\n" +
 	"\rSessionOrigin\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x16\n" +
 	"\x06person\x18\x02 \x01(\tR\x06person\x12\x14\n" +
-	"\x05claim\x18\x03 \x01(\tR\x05claim\"\x82\x01\n" +
+	"\x05claim\x18\x03 \x01(\tR\x05claim\x12H\n" +
+	"\vcertificate\x18\x04 \x01(\v2 .provisionr.v1.CertificateOriginB\x04\xb0\xed\x18\x06R\vcertificate\"\x82\x01\n" +
 	"\x06Caller\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
@@ -898,7 +1045,7 @@ func file_provisionr_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_provisionr_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_provisionr_v1_access_proto_goTypes = []any{
 	(Role)(0),                          // 0: provisionr.v1.Role
 	(MethodScope)(0),                   // 1: provisionr.v1.MethodScope
@@ -907,36 +1054,41 @@ var file_provisionr_v1_access_proto_goTypes = []any{
 	(*Grant)(nil),                      // 4: provisionr.v1.Grant
 	(*OidcMatch)(nil),                  // 5: provisionr.v1.OidcMatch
 	(*Token)(nil),                      // 6: provisionr.v1.Token
-	(*SessionOrigin)(nil),              // 7: provisionr.v1.SessionOrigin
-	(*Caller)(nil),                     // 8: provisionr.v1.Caller
-	(*AuditRecord)(nil),                // 9: provisionr.v1.AuditRecord
-	(*Metadata)(nil),                   // 10: provisionr.v1.Metadata
-	(*timestamppb.Timestamp)(nil),      // 11: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil), // 12: google.protobuf.MethodOptions
+	(*SignInLink)(nil),                 // 7: provisionr.v1.SignInLink
+	(*CertificateOrigin)(nil),          // 8: provisionr.v1.CertificateOrigin
+	(*SessionOrigin)(nil),              // 9: provisionr.v1.SessionOrigin
+	(*Caller)(nil),                     // 10: provisionr.v1.Caller
+	(*AuditRecord)(nil),                // 11: provisionr.v1.AuditRecord
+	(*Metadata)(nil),                   // 12: provisionr.v1.Metadata
+	(*timestamppb.Timestamp)(nil),      // 13: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil), // 14: google.protobuf.MethodOptions
 }
 var file_provisionr_v1_access_proto_depIdxs = []int32{
-	10, // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
+	12, // 0: provisionr.v1.User.metadata:type_name -> provisionr.v1.Metadata
 	3,  // 1: provisionr.v1.User.spec:type_name -> provisionr.v1.UserSpec
 	0,  // 2: provisionr.v1.UserSpec.role:type_name -> provisionr.v1.Role
 	4,  // 3: provisionr.v1.UserSpec.grants:type_name -> provisionr.v1.Grant
 	5,  // 4: provisionr.v1.UserSpec.oidc:type_name -> provisionr.v1.OidcMatch
 	0,  // 5: provisionr.v1.Grant.role:type_name -> provisionr.v1.Role
-	10, // 6: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
+	12, // 6: provisionr.v1.Token.metadata:type_name -> provisionr.v1.Metadata
 	0,  // 7: provisionr.v1.Token.role:type_name -> provisionr.v1.Role
-	11, // 8: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
-	7,  // 9: provisionr.v1.Token.session:type_name -> provisionr.v1.SessionOrigin
-	0,  // 10: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
-	11, // 11: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
-	8,  // 12: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
-	12, // 13: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
-	12, // 14: provisionr.v1.scope:extendee -> google.protobuf.MethodOptions
-	0,  // 15: provisionr.v1.required_role:type_name -> provisionr.v1.Role
-	1,  // 16: provisionr.v1.scope:type_name -> provisionr.v1.MethodScope
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	15, // [15:17] is the sub-list for extension type_name
-	13, // [13:15] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 8: provisionr.v1.Token.expires:type_name -> google.protobuf.Timestamp
+	9,  // 9: provisionr.v1.Token.session:type_name -> provisionr.v1.SessionOrigin
+	7,  // 10: provisionr.v1.Token.link:type_name -> provisionr.v1.SignInLink
+	13, // 11: provisionr.v1.SignInLink.session_expires:type_name -> google.protobuf.Timestamp
+	8,  // 12: provisionr.v1.SessionOrigin.certificate:type_name -> provisionr.v1.CertificateOrigin
+	0,  // 13: provisionr.v1.Caller.role:type_name -> provisionr.v1.Role
+	13, // 14: provisionr.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	10, // 15: provisionr.v1.AuditRecord.caller:type_name -> provisionr.v1.Caller
+	14, // 16: provisionr.v1.required_role:extendee -> google.protobuf.MethodOptions
+	14, // 17: provisionr.v1.scope:extendee -> google.protobuf.MethodOptions
+	0,  // 18: provisionr.v1.required_role:type_name -> provisionr.v1.Role
+	1,  // 19: provisionr.v1.scope:type_name -> provisionr.v1.MethodScope
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	18, // [18:20] is the sub-list for extension type_name
+	16, // [16:18] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_access_proto_init() }
@@ -951,7 +1103,7 @@ func file_provisionr_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_access_proto_rawDesc), len(file_provisionr_v1_access_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 2,
 			NumServices:   0,
 		},

@@ -82,7 +82,7 @@ func (x ProviderFinding_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProviderFinding_Outcome.Descriptor instead.
 func (ProviderFinding_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{12, 0}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{13, 0}
 }
 
 // Provider is a configured source of machines. It never holds credentials.
@@ -97,7 +97,9 @@ type Provider struct {
 	// The provider's type and settings.
 	Spec *ProviderSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	// The cloud account that holds the provider's machines. Output only.
-	Status        *ProviderStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	Status *ProviderStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	// The present or last time that the provider did not answer. Output only.
+	Outage        *ProviderOutage `protobuf:"bytes,6,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +169,77 @@ func (x *Provider) GetStatus() *ProviderStatus {
 	return nil
 }
 
+func (x *Provider) GetOutage() *ProviderOutage {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
+}
+
+// ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+type ProviderOutage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The error with which it began.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// When it began.
+	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	// When the provider answered again. Unset while the outage lasts.
+	Ended         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ended,proto3" json:"ended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProviderOutage) Reset() {
+	*x = ProviderOutage{}
+	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProviderOutage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProviderOutage) ProtoMessage() {}
+
+func (x *ProviderOutage) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProviderOutage.ProtoReflect.Descriptor instead.
+func (*ProviderOutage) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ProviderOutage) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *ProviderOutage) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ProviderOutage) GetEnded() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
 // ProviderStatus identifies a cloud account. It is set once a machine has been seen there.
 type ProviderStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -181,7 +254,7 @@ type ProviderStatus struct {
 
 func (x *ProviderStatus) Reset() {
 	*x = ProviderStatus{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -193,7 +266,7 @@ func (x *ProviderStatus) String() string {
 func (*ProviderStatus) ProtoMessage() {}
 
 func (x *ProviderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[1]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -206,7 +279,7 @@ func (x *ProviderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderStatus.ProtoReflect.Descriptor instead.
 func (*ProviderStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ProviderStatus) GetAccount() string {
@@ -253,7 +326,7 @@ type ProviderSpec struct {
 
 func (x *ProviderSpec) Reset() {
 	*x = ProviderSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -265,7 +338,7 @@ func (x *ProviderSpec) String() string {
 func (*ProviderSpec) ProtoMessage() {}
 
 func (x *ProviderSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[2]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -278,7 +351,7 @@ func (x *ProviderSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderSpec.ProtoReflect.Descriptor instead.
 func (*ProviderSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProviderSpec) GetType() isProviderSpec_Type {
@@ -500,7 +573,7 @@ type LocalProvider struct {
 
 func (x *LocalProvider) Reset() {
 	*x = LocalProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +585,7 @@ func (x *LocalProvider) String() string {
 func (*LocalProvider) ProtoMessage() {}
 
 func (x *LocalProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[3]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +598,7 @@ func (x *LocalProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocalProvider.ProtoReflect.Descriptor instead.
 func (*LocalProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LocalProvider) GetOwner() string {
@@ -548,7 +621,7 @@ type Endpoint struct {
 
 func (x *Endpoint) Reset() {
 	*x = Endpoint{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +633,7 @@ func (x *Endpoint) String() string {
 func (*Endpoint) ProtoMessage() {}
 
 func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[4]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +646,7 @@ func (x *Endpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
 func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Endpoint) GetUrl() string {
@@ -611,7 +684,7 @@ type AwsProvider struct {
 
 func (x *AwsProvider) Reset() {
 	*x = AwsProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +696,7 @@ func (x *AwsProvider) String() string {
 func (*AwsProvider) ProtoMessage() {}
 
 func (x *AwsProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[5]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +709,7 @@ func (x *AwsProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwsProvider.ProtoReflect.Descriptor instead.
 func (*AwsProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AwsProvider) GetRegion() string {
@@ -698,7 +771,7 @@ type GceProvider struct {
 
 func (x *GceProvider) Reset() {
 	*x = GceProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +783,7 @@ func (x *GceProvider) String() string {
 func (*GceProvider) ProtoMessage() {}
 
 func (x *GceProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[6]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +796,7 @@ func (x *GceProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GceProvider.ProtoReflect.Descriptor instead.
 func (*GceProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GceProvider) GetProject() string {
@@ -771,7 +844,7 @@ type OpenstackProvider struct {
 
 func (x *OpenstackProvider) Reset() {
 	*x = OpenstackProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +856,7 @@ func (x *OpenstackProvider) String() string {
 func (*OpenstackProvider) ProtoMessage() {}
 
 func (x *OpenstackProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[7]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +869,7 @@ func (x *OpenstackProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenstackProvider.ProtoReflect.Descriptor instead.
 func (*OpenstackProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OpenstackProvider) GetCloud() string {
@@ -846,7 +919,7 @@ type AzureProvider struct {
 
 func (x *AzureProvider) Reset() {
 	*x = AzureProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +931,7 @@ func (x *AzureProvider) String() string {
 func (*AzureProvider) ProtoMessage() {}
 
 func (x *AzureProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[8]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +944,7 @@ func (x *AzureProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AzureProvider.ProtoReflect.Descriptor instead.
 func (*AzureProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AzureProvider) GetSubscription() string {
@@ -931,7 +1004,7 @@ type VsphereProvider struct {
 
 func (x *VsphereProvider) Reset() {
 	*x = VsphereProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1016,7 @@ func (x *VsphereProvider) String() string {
 func (*VsphereProvider) ProtoMessage() {}
 
 func (x *VsphereProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[9]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1029,7 @@ func (x *VsphereProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VsphereProvider.ProtoReflect.Descriptor instead.
 func (*VsphereProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VsphereProvider) GetVcenter() *Endpoint {
@@ -1016,7 +1089,7 @@ type HetznerProvider struct {
 
 func (x *HetznerProvider) Reset() {
 	*x = HetznerProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1101,7 @@ func (x *HetznerProvider) String() string {
 func (*HetznerProvider) ProtoMessage() {}
 
 func (x *HetznerProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[10]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1114,7 @@ func (x *HetznerProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HetznerProvider.ProtoReflect.Descriptor instead.
 func (*HetznerProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HetznerProvider) GetRegion() string {
@@ -1078,7 +1151,7 @@ type PluginProvider struct {
 
 func (x *PluginProvider) Reset() {
 	*x = PluginProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1163,7 @@ func (x *PluginProvider) String() string {
 func (*PluginProvider) ProtoMessage() {}
 
 func (x *PluginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[11]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1176,7 @@ func (x *PluginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProvider.ProtoReflect.Descriptor instead.
 func (*PluginProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PluginProvider) GetName() string {
@@ -1139,7 +1212,7 @@ type ProviderFinding struct {
 
 func (x *ProviderFinding) Reset() {
 	*x = ProviderFinding{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1224,7 @@ func (x *ProviderFinding) String() string {
 func (*ProviderFinding) ProtoMessage() {}
 
 func (x *ProviderFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[12]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1237,7 @@ func (x *ProviderFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderFinding.ProtoReflect.Descriptor instead.
 func (*ProviderFinding) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ProviderFinding) GetTopic() string {
@@ -1217,7 +1290,7 @@ type QemuProvider struct {
 
 func (x *QemuProvider) Reset() {
 	*x = QemuProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1302,7 @@ func (x *QemuProvider) String() string {
 func (*QemuProvider) ProtoMessage() {}
 
 func (x *QemuProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[13]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1315,7 @@ func (x *QemuProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QemuProvider.ProtoReflect.Descriptor instead.
 func (*QemuProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *QemuProvider) GetOwner() string {
@@ -1293,7 +1366,7 @@ type SimProvider struct {
 
 func (x *SimProvider) Reset() {
 	*x = SimProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1378,7 @@ func (x *SimProvider) String() string {
 func (*SimProvider) ProtoMessage() {}
 
 func (x *SimProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[14]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1391,7 @@ func (x *SimProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SimProvider.ProtoReflect.Descriptor instead.
 func (*SimProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SimProvider) GetOwner() string {
@@ -1393,7 +1466,7 @@ type StaticProvider struct {
 
 func (x *StaticProvider) Reset() {
 	*x = StaticProvider{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1478,7 @@ func (x *StaticProvider) String() string {
 func (*StaticProvider) ProtoMessage() {}
 
 func (x *StaticProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[15]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1491,7 @@ func (x *StaticProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticProvider.ProtoReflect.Descriptor instead.
 func (*StaticProvider) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{16}
 }
 
 // Network is a routing domain: addresses are unique within it.
@@ -1443,7 +1516,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1528,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[16]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1541,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Network) GetApiVersion() string {
@@ -1554,7 +1627,7 @@ type NetworkSpec struct {
 
 func (x *NetworkSpec) Reset() {
 	*x = NetworkSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1639,7 @@ func (x *NetworkSpec) String() string {
 func (*NetworkSpec) ProtoMessage() {}
 
 func (x *NetworkSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[17]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1652,7 @@ func (x *NetworkSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NetworkSpec.ProtoReflect.Descriptor instead.
 func (*NetworkSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NetworkSpec) GetCidr() string {
@@ -1697,7 +1770,7 @@ type Zone struct {
 
 func (x *Zone) Reset() {
 	*x = Zone{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1782,7 @@ func (x *Zone) String() string {
 func (*Zone) ProtoMessage() {}
 
 func (x *Zone) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[18]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1795,7 @@ func (x *Zone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Zone.ProtoReflect.Descriptor instead.
 func (*Zone) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Zone) GetApiVersion() string {
@@ -1773,7 +1846,7 @@ type ZoneSpec struct {
 
 func (x *ZoneSpec) Reset() {
 	*x = ZoneSpec{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1858,7 @@ func (x *ZoneSpec) String() string {
 func (*ZoneSpec) ProtoMessage() {}
 
 func (x *ZoneSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[19]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1871,7 @@ func (x *ZoneSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneSpec.ProtoReflect.Descriptor instead.
 func (*ZoneSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ZoneSpec) GetDomain() string {
@@ -1849,7 +1922,7 @@ type ZoneTransfer struct {
 
 func (x *ZoneTransfer) Reset() {
 	*x = ZoneTransfer{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1934,7 @@ func (x *ZoneTransfer) String() string {
 func (*ZoneTransfer) ProtoMessage() {}
 
 func (x *ZoneTransfer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[20]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1947,7 @@ func (x *ZoneTransfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneTransfer.ProtoReflect.Descriptor instead.
 func (*ZoneTransfer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ZoneTransfer) GetKeys() []*TransferKey {
@@ -1906,7 +1979,7 @@ type TransferKey struct {
 
 func (x *TransferKey) Reset() {
 	*x = TransferKey{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +1991,7 @@ func (x *TransferKey) String() string {
 func (*TransferKey) ProtoMessage() {}
 
 func (x *TransferKey) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[21]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2004,7 @@ func (x *TransferKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferKey.ProtoReflect.Descriptor instead.
 func (*TransferKey) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TransferKey) GetName() string {
@@ -1968,7 +2041,7 @@ type Secondary struct {
 
 func (x *Secondary) Reset() {
 	*x = Secondary{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2053,7 @@ func (x *Secondary) String() string {
 func (*Secondary) ProtoMessage() {}
 
 func (x *Secondary) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[22]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2066,7 @@ func (x *Secondary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secondary.ProtoReflect.Descriptor instead.
 func (*Secondary) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Secondary) GetAddress() string {
@@ -2033,7 +2106,7 @@ type StaticRecord struct {
 
 func (x *StaticRecord) Reset() {
 	*x = StaticRecord{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[23]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2045,7 +2118,7 @@ func (x *StaticRecord) String() string {
 func (*StaticRecord) ProtoMessage() {}
 
 func (x *StaticRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[23]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2058,7 +2131,7 @@ func (x *StaticRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticRecord.ProtoReflect.Descriptor instead.
 func (*StaticRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StaticRecord) GetName() string {
@@ -2120,7 +2193,7 @@ type ServiceRecord struct {
 
 func (x *ServiceRecord) Reset() {
 	*x = ServiceRecord{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[24]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2205,7 @@ func (x *ServiceRecord) String() string {
 func (*ServiceRecord) ProtoMessage() {}
 
 func (x *ServiceRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[24]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2218,7 @@ func (x *ServiceRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceRecord.ProtoReflect.Descriptor instead.
 func (*ServiceRecord) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServiceRecord) GetPriority() uint32 {
@@ -2203,7 +2276,7 @@ type ZoneKey struct {
 
 func (x *ZoneKey) Reset() {
 	*x = ZoneKey{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[25]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2288,7 @@ func (x *ZoneKey) String() string {
 func (*ZoneKey) ProtoMessage() {}
 
 func (x *ZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[25]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2301,7 @@ func (x *ZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKey.ProtoReflect.Descriptor instead.
 func (*ZoneKey) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ZoneKey) GetMetadata() *Metadata {
@@ -2310,7 +2383,7 @@ type AddressClaim struct {
 
 func (x *AddressClaim) Reset() {
 	*x = AddressClaim{}
-	mi := &file_provisionr_v1_infra_proto_msgTypes[26]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2395,7 @@ func (x *AddressClaim) String() string {
 func (*AddressClaim) ProtoMessage() {}
 
 func (x *AddressClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_infra_proto_msgTypes[26]
+	mi := &file_provisionr_v1_infra_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2408,7 @@ func (x *AddressClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressClaim.ProtoReflect.Descriptor instead.
 func (*AddressClaim) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_infra_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddressClaim) GetMetadata() *Metadata {
@@ -2377,7 +2450,7 @@ var File_provisionr_v1_infra_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/traits.proto\"\x99\x02\n" +
+	"\x19provisionr/v1/infra.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/traits.proto\"\xd6\x02\n" +
 	"\bProvider\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2387,7 +2460,12 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\bProviderR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x127\n" +
 	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.ProviderSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x12;\n" +
-	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.ProviderStatusB\x04\xb0\xed\x18\x06R\x06status\"O\n" +
+	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.ProviderStatusB\x04\xb0\xed\x18\x06R\x06status\x12;\n" +
+	"\x06outage\x18\x06 \x01(\v2\x1d.provisionr.v1.ProviderOutageB\x04\xb0\xed\x18\x06R\x06outage\"\x8a\x01\n" +
+	"\x0eProviderOutage\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05ended\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\"O\n" +
 	"\x0eProviderStatus\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12#\n" +
 	"\rother_account\x18\x02 \x01(\tR\fotherAccount\"\xae\a\n" +
@@ -2598,92 +2676,96 @@ func file_provisionr_v1_infra_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_infra_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_infra_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_provisionr_v1_infra_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_provisionr_v1_infra_proto_goTypes = []any{
 	(ProviderFinding_Outcome)(0),  // 0: provisionr.v1.ProviderFinding.Outcome
 	(*Provider)(nil),              // 1: provisionr.v1.Provider
-	(*ProviderStatus)(nil),        // 2: provisionr.v1.ProviderStatus
-	(*ProviderSpec)(nil),          // 3: provisionr.v1.ProviderSpec
-	(*LocalProvider)(nil),         // 4: provisionr.v1.LocalProvider
-	(*Endpoint)(nil),              // 5: provisionr.v1.Endpoint
-	(*AwsProvider)(nil),           // 6: provisionr.v1.AwsProvider
-	(*GceProvider)(nil),           // 7: provisionr.v1.GceProvider
-	(*OpenstackProvider)(nil),     // 8: provisionr.v1.OpenstackProvider
-	(*AzureProvider)(nil),         // 9: provisionr.v1.AzureProvider
-	(*VsphereProvider)(nil),       // 10: provisionr.v1.VsphereProvider
-	(*HetznerProvider)(nil),       // 11: provisionr.v1.HetznerProvider
-	(*PluginProvider)(nil),        // 12: provisionr.v1.PluginProvider
-	(*ProviderFinding)(nil),       // 13: provisionr.v1.ProviderFinding
-	(*QemuProvider)(nil),          // 14: provisionr.v1.QemuProvider
-	(*SimProvider)(nil),           // 15: provisionr.v1.SimProvider
-	(*StaticProvider)(nil),        // 16: provisionr.v1.StaticProvider
-	(*Network)(nil),               // 17: provisionr.v1.Network
-	(*NetworkSpec)(nil),           // 18: provisionr.v1.NetworkSpec
-	(*Zone)(nil),                  // 19: provisionr.v1.Zone
-	(*ZoneSpec)(nil),              // 20: provisionr.v1.ZoneSpec
-	(*ZoneTransfer)(nil),          // 21: provisionr.v1.ZoneTransfer
-	(*TransferKey)(nil),           // 22: provisionr.v1.TransferKey
-	(*Secondary)(nil),             // 23: provisionr.v1.Secondary
-	(*StaticRecord)(nil),          // 24: provisionr.v1.StaticRecord
-	(*ServiceRecord)(nil),         // 25: provisionr.v1.ServiceRecord
-	(*ZoneKey)(nil),               // 26: provisionr.v1.ZoneKey
-	(*AddressClaim)(nil),          // 27: provisionr.v1.AddressClaim
-	nil,                           // 28: provisionr.v1.ProviderSpec.TagsEntry
-	nil,                           // 29: provisionr.v1.PluginProvider.SettingsEntry
-	nil,                           // 30: provisionr.v1.NetworkSpec.PackageMirrorsEntry
-	(*Metadata)(nil),              // 31: provisionr.v1.Metadata
-	(*durationpb.Duration)(nil),   // 32: google.protobuf.Duration
+	(*ProviderOutage)(nil),        // 2: provisionr.v1.ProviderOutage
+	(*ProviderStatus)(nil),        // 3: provisionr.v1.ProviderStatus
+	(*ProviderSpec)(nil),          // 4: provisionr.v1.ProviderSpec
+	(*LocalProvider)(nil),         // 5: provisionr.v1.LocalProvider
+	(*Endpoint)(nil),              // 6: provisionr.v1.Endpoint
+	(*AwsProvider)(nil),           // 7: provisionr.v1.AwsProvider
+	(*GceProvider)(nil),           // 8: provisionr.v1.GceProvider
+	(*OpenstackProvider)(nil),     // 9: provisionr.v1.OpenstackProvider
+	(*AzureProvider)(nil),         // 10: provisionr.v1.AzureProvider
+	(*VsphereProvider)(nil),       // 11: provisionr.v1.VsphereProvider
+	(*HetznerProvider)(nil),       // 12: provisionr.v1.HetznerProvider
+	(*PluginProvider)(nil),        // 13: provisionr.v1.PluginProvider
+	(*ProviderFinding)(nil),       // 14: provisionr.v1.ProviderFinding
+	(*QemuProvider)(nil),          // 15: provisionr.v1.QemuProvider
+	(*SimProvider)(nil),           // 16: provisionr.v1.SimProvider
+	(*StaticProvider)(nil),        // 17: provisionr.v1.StaticProvider
+	(*Network)(nil),               // 18: provisionr.v1.Network
+	(*NetworkSpec)(nil),           // 19: provisionr.v1.NetworkSpec
+	(*Zone)(nil),                  // 20: provisionr.v1.Zone
+	(*ZoneSpec)(nil),              // 21: provisionr.v1.ZoneSpec
+	(*ZoneTransfer)(nil),          // 22: provisionr.v1.ZoneTransfer
+	(*TransferKey)(nil),           // 23: provisionr.v1.TransferKey
+	(*Secondary)(nil),             // 24: provisionr.v1.Secondary
+	(*StaticRecord)(nil),          // 25: provisionr.v1.StaticRecord
+	(*ServiceRecord)(nil),         // 26: provisionr.v1.ServiceRecord
+	(*ZoneKey)(nil),               // 27: provisionr.v1.ZoneKey
+	(*AddressClaim)(nil),          // 28: provisionr.v1.AddressClaim
+	nil,                           // 29: provisionr.v1.ProviderSpec.TagsEntry
+	nil,                           // 30: provisionr.v1.PluginProvider.SettingsEntry
+	nil,                           // 31: provisionr.v1.NetworkSpec.PackageMirrorsEntry
+	(*Metadata)(nil),              // 32: provisionr.v1.Metadata
 	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
 }
 var file_provisionr_v1_infra_proto_depIdxs = []int32{
-	31, // 0: provisionr.v1.Provider.metadata:type_name -> provisionr.v1.Metadata
-	3,  // 1: provisionr.v1.Provider.spec:type_name -> provisionr.v1.ProviderSpec
-	2,  // 2: provisionr.v1.Provider.status:type_name -> provisionr.v1.ProviderStatus
-	4,  // 3: provisionr.v1.ProviderSpec.local:type_name -> provisionr.v1.LocalProvider
-	6,  // 4: provisionr.v1.ProviderSpec.aws:type_name -> provisionr.v1.AwsProvider
-	7,  // 5: provisionr.v1.ProviderSpec.gce:type_name -> provisionr.v1.GceProvider
-	8,  // 6: provisionr.v1.ProviderSpec.openstack:type_name -> provisionr.v1.OpenstackProvider
-	14, // 7: provisionr.v1.ProviderSpec.qemu:type_name -> provisionr.v1.QemuProvider
-	15, // 8: provisionr.v1.ProviderSpec.sim:type_name -> provisionr.v1.SimProvider
-	16, // 9: provisionr.v1.ProviderSpec.static:type_name -> provisionr.v1.StaticProvider
-	9,  // 10: provisionr.v1.ProviderSpec.azure:type_name -> provisionr.v1.AzureProvider
-	10, // 11: provisionr.v1.ProviderSpec.vsphere:type_name -> provisionr.v1.VsphereProvider
-	11, // 12: provisionr.v1.ProviderSpec.hetzner:type_name -> provisionr.v1.HetznerProvider
-	12, // 13: provisionr.v1.ProviderSpec.plugin:type_name -> provisionr.v1.PluginProvider
-	28, // 14: provisionr.v1.ProviderSpec.tags:type_name -> provisionr.v1.ProviderSpec.TagsEntry
-	5,  // 15: provisionr.v1.AwsProvider.ec2:type_name -> provisionr.v1.Endpoint
-	5,  // 16: provisionr.v1.AwsProvider.ssm:type_name -> provisionr.v1.Endpoint
-	5,  // 17: provisionr.v1.AwsProvider.sts:type_name -> provisionr.v1.Endpoint
-	5,  // 18: provisionr.v1.GceProvider.compute:type_name -> provisionr.v1.Endpoint
-	5,  // 19: provisionr.v1.OpenstackProvider.identity:type_name -> provisionr.v1.Endpoint
-	5,  // 20: provisionr.v1.AzureProvider.management:type_name -> provisionr.v1.Endpoint
-	5,  // 21: provisionr.v1.VsphereProvider.vcenter:type_name -> provisionr.v1.Endpoint
-	5,  // 22: provisionr.v1.HetznerProvider.api:type_name -> provisionr.v1.Endpoint
-	29, // 23: provisionr.v1.PluginProvider.settings:type_name -> provisionr.v1.PluginProvider.SettingsEntry
-	0,  // 24: provisionr.v1.ProviderFinding.outcome:type_name -> provisionr.v1.ProviderFinding.Outcome
-	32, // 25: provisionr.v1.SimProvider.latency:type_name -> google.protobuf.Duration
-	32, // 26: provisionr.v1.SimProvider.boot:type_name -> google.protobuf.Duration
-	32, // 27: provisionr.v1.SimProvider.consistency:type_name -> google.protobuf.Duration
-	31, // 28: provisionr.v1.Network.metadata:type_name -> provisionr.v1.Metadata
-	18, // 29: provisionr.v1.Network.spec:type_name -> provisionr.v1.NetworkSpec
-	18, // 30: provisionr.v1.Network.written:type_name -> provisionr.v1.NetworkSpec
-	30, // 31: provisionr.v1.NetworkSpec.package_mirrors:type_name -> provisionr.v1.NetworkSpec.PackageMirrorsEntry
-	31, // 32: provisionr.v1.Zone.metadata:type_name -> provisionr.v1.Metadata
-	20, // 33: provisionr.v1.Zone.spec:type_name -> provisionr.v1.ZoneSpec
-	24, // 34: provisionr.v1.ZoneSpec.records:type_name -> provisionr.v1.StaticRecord
-	21, // 35: provisionr.v1.ZoneSpec.transfer:type_name -> provisionr.v1.ZoneTransfer
-	22, // 36: provisionr.v1.ZoneTransfer.keys:type_name -> provisionr.v1.TransferKey
-	23, // 37: provisionr.v1.ZoneTransfer.secondaries:type_name -> provisionr.v1.Secondary
-	25, // 38: provisionr.v1.StaticRecord.services:type_name -> provisionr.v1.ServiceRecord
-	31, // 39: provisionr.v1.ZoneKey.metadata:type_name -> provisionr.v1.Metadata
-	33, // 40: provisionr.v1.ZoneKey.since:type_name -> google.protobuf.Timestamp
-	33, // 41: provisionr.v1.ZoneKey.signed:type_name -> google.protobuf.Timestamp
-	31, // 42: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	32, // 0: provisionr.v1.Provider.metadata:type_name -> provisionr.v1.Metadata
+	4,  // 1: provisionr.v1.Provider.spec:type_name -> provisionr.v1.ProviderSpec
+	3,  // 2: provisionr.v1.Provider.status:type_name -> provisionr.v1.ProviderStatus
+	2,  // 3: provisionr.v1.Provider.outage:type_name -> provisionr.v1.ProviderOutage
+	33, // 4: provisionr.v1.ProviderOutage.since:type_name -> google.protobuf.Timestamp
+	33, // 5: provisionr.v1.ProviderOutage.ended:type_name -> google.protobuf.Timestamp
+	5,  // 6: provisionr.v1.ProviderSpec.local:type_name -> provisionr.v1.LocalProvider
+	7,  // 7: provisionr.v1.ProviderSpec.aws:type_name -> provisionr.v1.AwsProvider
+	8,  // 8: provisionr.v1.ProviderSpec.gce:type_name -> provisionr.v1.GceProvider
+	9,  // 9: provisionr.v1.ProviderSpec.openstack:type_name -> provisionr.v1.OpenstackProvider
+	15, // 10: provisionr.v1.ProviderSpec.qemu:type_name -> provisionr.v1.QemuProvider
+	16, // 11: provisionr.v1.ProviderSpec.sim:type_name -> provisionr.v1.SimProvider
+	17, // 12: provisionr.v1.ProviderSpec.static:type_name -> provisionr.v1.StaticProvider
+	10, // 13: provisionr.v1.ProviderSpec.azure:type_name -> provisionr.v1.AzureProvider
+	11, // 14: provisionr.v1.ProviderSpec.vsphere:type_name -> provisionr.v1.VsphereProvider
+	12, // 15: provisionr.v1.ProviderSpec.hetzner:type_name -> provisionr.v1.HetznerProvider
+	13, // 16: provisionr.v1.ProviderSpec.plugin:type_name -> provisionr.v1.PluginProvider
+	29, // 17: provisionr.v1.ProviderSpec.tags:type_name -> provisionr.v1.ProviderSpec.TagsEntry
+	6,  // 18: provisionr.v1.AwsProvider.ec2:type_name -> provisionr.v1.Endpoint
+	6,  // 19: provisionr.v1.AwsProvider.ssm:type_name -> provisionr.v1.Endpoint
+	6,  // 20: provisionr.v1.AwsProvider.sts:type_name -> provisionr.v1.Endpoint
+	6,  // 21: provisionr.v1.GceProvider.compute:type_name -> provisionr.v1.Endpoint
+	6,  // 22: provisionr.v1.OpenstackProvider.identity:type_name -> provisionr.v1.Endpoint
+	6,  // 23: provisionr.v1.AzureProvider.management:type_name -> provisionr.v1.Endpoint
+	6,  // 24: provisionr.v1.VsphereProvider.vcenter:type_name -> provisionr.v1.Endpoint
+	6,  // 25: provisionr.v1.HetznerProvider.api:type_name -> provisionr.v1.Endpoint
+	30, // 26: provisionr.v1.PluginProvider.settings:type_name -> provisionr.v1.PluginProvider.SettingsEntry
+	0,  // 27: provisionr.v1.ProviderFinding.outcome:type_name -> provisionr.v1.ProviderFinding.Outcome
+	34, // 28: provisionr.v1.SimProvider.latency:type_name -> google.protobuf.Duration
+	34, // 29: provisionr.v1.SimProvider.boot:type_name -> google.protobuf.Duration
+	34, // 30: provisionr.v1.SimProvider.consistency:type_name -> google.protobuf.Duration
+	32, // 31: provisionr.v1.Network.metadata:type_name -> provisionr.v1.Metadata
+	19, // 32: provisionr.v1.Network.spec:type_name -> provisionr.v1.NetworkSpec
+	19, // 33: provisionr.v1.Network.written:type_name -> provisionr.v1.NetworkSpec
+	31, // 34: provisionr.v1.NetworkSpec.package_mirrors:type_name -> provisionr.v1.NetworkSpec.PackageMirrorsEntry
+	32, // 35: provisionr.v1.Zone.metadata:type_name -> provisionr.v1.Metadata
+	21, // 36: provisionr.v1.Zone.spec:type_name -> provisionr.v1.ZoneSpec
+	25, // 37: provisionr.v1.ZoneSpec.records:type_name -> provisionr.v1.StaticRecord
+	22, // 38: provisionr.v1.ZoneSpec.transfer:type_name -> provisionr.v1.ZoneTransfer
+	23, // 39: provisionr.v1.ZoneTransfer.keys:type_name -> provisionr.v1.TransferKey
+	24, // 40: provisionr.v1.ZoneTransfer.secondaries:type_name -> provisionr.v1.Secondary
+	26, // 41: provisionr.v1.StaticRecord.services:type_name -> provisionr.v1.ServiceRecord
+	32, // 42: provisionr.v1.ZoneKey.metadata:type_name -> provisionr.v1.Metadata
+	33, // 43: provisionr.v1.ZoneKey.since:type_name -> google.protobuf.Timestamp
+	33, // 44: provisionr.v1.ZoneKey.signed:type_name -> google.protobuf.Timestamp
+	32, // 45: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_infra_proto_init() }
@@ -2693,7 +2775,7 @@ func file_provisionr_v1_infra_proto_init() {
 	}
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_traits_proto_init()
-	file_provisionr_v1_infra_proto_msgTypes[2].OneofWrappers = []any{
+	file_provisionr_v1_infra_proto_msgTypes[3].OneofWrappers = []any{
 		(*ProviderSpec_Local)(nil),
 		(*ProviderSpec_Aws)(nil),
 		(*ProviderSpec_Gce)(nil),
@@ -2712,7 +2794,7 @@ func file_provisionr_v1_infra_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_infra_proto_rawDesc), len(file_provisionr_v1_infra_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -112,7 +112,9 @@ type Pool struct {
 	// The state of the pool's lifetime and automatic scaling. Output only.
 	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	// The images that new machines boot from, one for each of the pool's recent selectors. Output only.
-	Images        []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
+	Images []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
+	// The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
+	Origin        *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +212,95 @@ func (x *Pool) GetImages() []*PinnedImage {
 	return nil
 }
 
+func (x *Pool) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+// Origin says where a pool's manifest is kept outside the cluster. The next apply from there overwrites other changes.
+type Origin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The program that applied the manifest, for example provisionr or OpenTofu.
+	Tool string `protobuf:"bytes,1,opt,name=tool,proto3" json:"tool,omitempty"`
+	// The file or directory, as it was named to the program. Empty if it is not known.
+	File string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	// Who applied it. Output only.
+	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
+	// When it was applied. Output only.
+	At *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
+	// The pool's generation after that apply. Output only.
+	Generation    uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Origin) GetTool() string {
+	if x != nil {
+		return x.Tool
+	}
+	return ""
+}
+
+func (x *Origin) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *Origin) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Origin) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *Origin) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // PinnedImage is the image that a selector resolved to. New machines get it even after the vendor has published another.
 type PinnedImage struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -226,7 +317,7 @@ type PinnedImage struct {
 
 func (x *PinnedImage) Reset() {
 	*x = PinnedImage{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -238,7 +329,7 @@ func (x *PinnedImage) String() string {
 func (*PinnedImage) ProtoMessage() {}
 
 func (x *PinnedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[1]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -251,7 +342,7 @@ func (x *PinnedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedImage.ProtoReflect.Descriptor instead.
 func (*PinnedImage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PinnedImage) GetSelector() *ImageSelector {
@@ -302,7 +393,7 @@ type ImageSelector struct {
 
 func (x *ImageSelector) Reset() {
 	*x = ImageSelector{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +405,7 @@ func (x *ImageSelector) String() string {
 func (*ImageSelector) ProtoMessage() {}
 
 func (x *ImageSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[2]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +418,7 @@ func (x *ImageSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageSelector.ProtoReflect.Descriptor instead.
 func (*ImageSelector) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ImageSelector) GetProvider() string {
@@ -393,7 +484,7 @@ type Rollout struct {
 
 func (x *Rollout) Reset() {
 	*x = Rollout{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -405,7 +496,7 @@ func (x *Rollout) String() string {
 func (*Rollout) ProtoMessage() {}
 
 func (x *Rollout) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[3]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -418,7 +509,7 @@ func (x *Rollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
 func (*Rollout) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Rollout) GetSettled() uint64 {
@@ -522,7 +613,7 @@ type RolloutWait struct {
 
 func (x *RolloutWait) Reset() {
 	*x = RolloutWait{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +625,7 @@ func (x *RolloutWait) String() string {
 func (*RolloutWait) ProtoMessage() {}
 
 func (x *RolloutWait) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[4]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +638,7 @@ func (x *RolloutWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RolloutWait.ProtoReflect.Descriptor instead.
 func (*RolloutWait) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RolloutWait) GetKind() WaitKind {
@@ -601,7 +692,7 @@ type Initialization struct {
 
 func (x *Initialization) Reset() {
 	*x = Initialization{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +704,7 @@ func (x *Initialization) String() string {
 func (*Initialization) ProtoMessage() {}
 
 func (x *Initialization) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[5]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +717,7 @@ func (x *Initialization) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialization.ProtoReflect.Descriptor instead.
 func (*Initialization) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Initialization) GetService() string {
@@ -682,7 +773,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +785,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[6]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +798,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Revision) GetPool() string {
@@ -796,7 +887,7 @@ type Undo struct {
 
 func (x *Undo) Reset() {
 	*x = Undo{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +899,7 @@ func (x *Undo) String() string {
 func (*Undo) ProtoMessage() {}
 
 func (x *Undo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[7]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +912,7 @@ func (x *Undo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Undo.ProtoReflect.Descriptor instead.
 func (*Undo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Undo) GetTo() uint64 {
@@ -985,7 +1076,7 @@ type PoolSpec struct {
 
 func (x *PoolSpec) Reset() {
 	*x = PoolSpec{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1088,7 @@ func (x *PoolSpec) String() string {
 func (*PoolSpec) ProtoMessage() {}
 
 func (x *PoolSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[8]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1101,7 @@ func (x *PoolSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSpec.ProtoReflect.Descriptor instead.
 func (*PoolSpec) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PoolSpec) GetSize() uint32 {
@@ -1426,7 +1517,7 @@ type ProviderSettings struct {
 
 func (x *ProviderSettings) Reset() {
 	*x = ProviderSettings{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1529,7 @@ func (x *ProviderSettings) String() string {
 func (*ProviderSettings) ProtoMessage() {}
 
 func (x *ProviderSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[9]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1542,7 @@ func (x *ProviderSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderSettings.ProtoReflect.Descriptor instead.
 func (*ProviderSettings) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProviderSettings) GetNetwork() string {
@@ -1511,7 +1602,7 @@ type PoolEndpoint struct {
 
 func (x *PoolEndpoint) Reset() {
 	*x = PoolEndpoint{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1614,7 @@ func (x *PoolEndpoint) String() string {
 func (*PoolEndpoint) ProtoMessage() {}
 
 func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[10]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1627,7 @@ func (x *PoolEndpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolEndpoint.ProtoReflect.Descriptor instead.
 func (*PoolEndpoint) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PoolEndpoint) GetService() string {
@@ -1573,7 +1664,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1676,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[11]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1689,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -1639,7 +1730,7 @@ type Hardware struct {
 
 func (x *Hardware) Reset() {
 	*x = Hardware{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1742,7 @@ func (x *Hardware) String() string {
 func (*Hardware) ProtoMessage() {}
 
 func (x *Hardware) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[12]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1755,7 @@ func (x *Hardware) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hardware.ProtoReflect.Descriptor instead.
 func (*Hardware) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Hardware) GetCpus() uint32 {
@@ -1743,7 +1834,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1846,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[13]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1859,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Disk) GetSizeGib() uint32 {
@@ -1843,7 +1934,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +1946,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[14]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +1959,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Image) GetId() string {
@@ -1957,7 +2048,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2060,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[15]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2073,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Placement) GetZones() []string {
@@ -2078,7 +2169,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2181,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[16]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2194,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Spot) GetMaxPrice() string {
@@ -2155,7 +2246,7 @@ type Safety struct {
 
 func (x *Safety) Reset() {
 	*x = Safety{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2258,7 @@ func (x *Safety) String() string {
 func (*Safety) ProtoMessage() {}
 
 func (x *Safety) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[17]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2271,7 @@ func (x *Safety) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Safety.ProtoReflect.Descriptor instead.
 func (*Safety) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Safety) GetMaxUnavailable() uint32 {
@@ -2248,7 +2339,7 @@ type VerifyPolicy struct {
 
 func (x *VerifyPolicy) Reset() {
 	*x = VerifyPolicy{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2351,7 @@ func (x *VerifyPolicy) String() string {
 func (*VerifyPolicy) ProtoMessage() {}
 
 func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[18]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2364,7 @@ func (x *VerifyPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyPolicy.ProtoReflect.Descriptor instead.
 func (*VerifyPolicy) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VerifyPolicy) GetUnprovable() []string {
@@ -2328,7 +2419,7 @@ type PoolStatus struct {
 
 func (x *PoolStatus) Reset() {
 	*x = PoolStatus{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2431,7 @@ func (x *PoolStatus) String() string {
 func (*PoolStatus) ProtoMessage() {}
 
 func (x *PoolStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[19]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2444,7 @@ func (x *PoolStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolStatus.ProtoReflect.Descriptor instead.
 func (*PoolStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PoolStatus) GetReady() uint32 {
@@ -2446,7 +2537,7 @@ type PoolPlace struct {
 
 func (x *PoolPlace) Reset() {
 	*x = PoolPlace{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[20]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2549,7 @@ func (x *PoolPlace) String() string {
 func (*PoolPlace) ProtoMessage() {}
 
 func (x *PoolPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[20]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2562,7 @@ func (x *PoolPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPlace.ProtoReflect.Descriptor instead.
 func (*PoolPlace) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PoolPlace) GetProvider() string {
@@ -2506,7 +2597,7 @@ type SlotFailure struct {
 
 func (x *SlotFailure) Reset() {
 	*x = SlotFailure{}
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2609,7 @@ func (x *SlotFailure) String() string {
 func (*SlotFailure) ProtoMessage() {}
 
 func (x *SlotFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_pool_proto_msgTypes[21]
+	mi := &file_provisionr_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2622,7 @@ func (x *SlotFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotFailure.ProtoReflect.Descriptor instead.
 func (*SlotFailure) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SlotFailure) GetSlot() string {
@@ -2552,7 +2643,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xfc\x03\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2566,7 +2657,16 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\arollout\x18\x06 \x01(\v2\x16.provisionr.v1.RolloutB\x04\xb0\xed\x18\x05R\arollout\x126\n" +
 	"\x05fleet\x18\n" +
 	" \x01(\v2\x1a.provisionr.v1.FleetStatusB\x04\xb0\xed\x18\x05R\x05fleet\x128\n" +
-	"\x06images\x18\x14 \x03(\v2\x1a.provisionr.v1.PinnedImageB\x04\xb0\xed\x18\x06R\x06images\"\xa5\x01\n" +
+	"\x06images\x18\x14 \x03(\v2\x1a.provisionr.v1.PinnedImageB\x04\xb0\xed\x18\x06R\x06images\x123\n" +
+	"\x06origin\x18\x15 \x01(\v2\x15.provisionr.v1.OriginB\x04\xb0\xed\x18\x06R\x06origin\"\xd7\x01\n" +
+	"\x06Origin\x125\n" +
+	"\x04tool\x18\x01 \x01(\tB!\xbaH\x1er\x1c\x18?2\x18^[^\\x00-\\x1f\\x7f-\\x9f]*$R\x04tool\x126\n" +
+	"\x04file\x18\x02 \x01(\tB\"\xbaH\x1fr\x1d\x18\x80\b2\x18^[^\\x00-\\x1f\\x7f-\\x9f]*$R\x04file\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x12*\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\"\xa5\x01\n" +
 	"\vPinnedImage\x128\n" +
 	"\bselector\x18\x01 \x01(\v2\x1c.provisionr.v1.ImageSelectorR\bselector\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -2847,150 +2947,153 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
 	(*Pool)(nil),                  // 1: provisionr.v1.Pool
-	(*PinnedImage)(nil),           // 2: provisionr.v1.PinnedImage
-	(*ImageSelector)(nil),         // 3: provisionr.v1.ImageSelector
-	(*Rollout)(nil),               // 4: provisionr.v1.Rollout
-	(*RolloutWait)(nil),           // 5: provisionr.v1.RolloutWait
-	(*Initialization)(nil),        // 6: provisionr.v1.Initialization
-	(*Revision)(nil),              // 7: provisionr.v1.Revision
-	(*Undo)(nil),                  // 8: provisionr.v1.Undo
-	(*PoolSpec)(nil),              // 9: provisionr.v1.PoolSpec
-	(*ProviderSettings)(nil),      // 10: provisionr.v1.ProviderSettings
-	(*PoolEndpoint)(nil),          // 11: provisionr.v1.PoolEndpoint
-	(*OperatingSystem)(nil),       // 12: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 13: provisionr.v1.Hardware
-	(*Disk)(nil),                  // 14: provisionr.v1.Disk
-	(*Image)(nil),                 // 15: provisionr.v1.Image
-	(*Placement)(nil),             // 16: provisionr.v1.Placement
-	(*Spot)(nil),                  // 17: provisionr.v1.Spot
-	(*Safety)(nil),                // 18: provisionr.v1.Safety
-	(*VerifyPolicy)(nil),          // 19: provisionr.v1.VerifyPolicy
-	(*PoolStatus)(nil),            // 20: provisionr.v1.PoolStatus
-	(*PoolPlace)(nil),             // 21: provisionr.v1.PoolPlace
-	(*SlotFailure)(nil),           // 22: provisionr.v1.SlotFailure
-	nil,                           // 23: provisionr.v1.Revision.SecretsEntry
-	nil,                           // 24: provisionr.v1.PoolSpec.PerProviderEntry
-	nil,                           // 25: provisionr.v1.PoolSpec.VariablesEntry
-	nil,                           // 26: provisionr.v1.PoolSpec.SysctlEntry
-	nil,                           // 27: provisionr.v1.PoolSpec.StructuredVariablesEntry
-	(*Metadata)(nil),              // 28: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 29: provisionr.v1.FleetStatus
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*Failure)(nil),               // 31: provisionr.v1.Failure
-	(*Caller)(nil),                // 32: provisionr.v1.Caller
-	(*NetworkSpec)(nil),           // 33: provisionr.v1.NetworkSpec
-	(*durationpb.Duration)(nil),   // 34: google.protobuf.Duration
-	(*Repository)(nil),            // 35: provisionr.v1.Repository
-	(*Package)(nil),               // 36: provisionr.v1.Package
-	(*File)(nil),                  // 37: provisionr.v1.File
-	(*UserAccount)(nil),           // 38: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 39: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 40: provisionr.v1.Firewall
-	(*Service)(nil),               // 41: provisionr.v1.Service
-	(*Jobs)(nil),                  // 42: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 43: provisionr.v1.Scaling
-	(*Download)(nil),              // 44: provisionr.v1.Download
-	(*Group)(nil),                 // 45: provisionr.v1.Group
-	(*Ssh)(nil),                   // 46: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 47: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 48: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 49: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 50: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 51: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 52: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 53: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 54: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 55: provisionr.v1.Check
-	(*Command)(nil),               // 56: provisionr.v1.Command
-	(*Timer)(nil),                 // 57: provisionr.v1.Timer
-	(*ServiceCertificate)(nil),    // 58: provisionr.v1.ServiceCertificate
+	(*Origin)(nil),                // 2: provisionr.v1.Origin
+	(*PinnedImage)(nil),           // 3: provisionr.v1.PinnedImage
+	(*ImageSelector)(nil),         // 4: provisionr.v1.ImageSelector
+	(*Rollout)(nil),               // 5: provisionr.v1.Rollout
+	(*RolloutWait)(nil),           // 6: provisionr.v1.RolloutWait
+	(*Initialization)(nil),        // 7: provisionr.v1.Initialization
+	(*Revision)(nil),              // 8: provisionr.v1.Revision
+	(*Undo)(nil),                  // 9: provisionr.v1.Undo
+	(*PoolSpec)(nil),              // 10: provisionr.v1.PoolSpec
+	(*ProviderSettings)(nil),      // 11: provisionr.v1.ProviderSettings
+	(*PoolEndpoint)(nil),          // 12: provisionr.v1.PoolEndpoint
+	(*OperatingSystem)(nil),       // 13: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 14: provisionr.v1.Hardware
+	(*Disk)(nil),                  // 15: provisionr.v1.Disk
+	(*Image)(nil),                 // 16: provisionr.v1.Image
+	(*Placement)(nil),             // 17: provisionr.v1.Placement
+	(*Spot)(nil),                  // 18: provisionr.v1.Spot
+	(*Safety)(nil),                // 19: provisionr.v1.Safety
+	(*VerifyPolicy)(nil),          // 20: provisionr.v1.VerifyPolicy
+	(*PoolStatus)(nil),            // 21: provisionr.v1.PoolStatus
+	(*PoolPlace)(nil),             // 22: provisionr.v1.PoolPlace
+	(*SlotFailure)(nil),           // 23: provisionr.v1.SlotFailure
+	nil,                           // 24: provisionr.v1.Revision.SecretsEntry
+	nil,                           // 25: provisionr.v1.PoolSpec.PerProviderEntry
+	nil,                           // 26: provisionr.v1.PoolSpec.VariablesEntry
+	nil,                           // 27: provisionr.v1.PoolSpec.SysctlEntry
+	nil,                           // 28: provisionr.v1.PoolSpec.StructuredVariablesEntry
+	(*Metadata)(nil),              // 29: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 30: provisionr.v1.FleetStatus
+	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
+	(*Failure)(nil),               // 32: provisionr.v1.Failure
+	(*Caller)(nil),                // 33: provisionr.v1.Caller
+	(*NetworkSpec)(nil),           // 34: provisionr.v1.NetworkSpec
+	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
+	(*Repository)(nil),            // 36: provisionr.v1.Repository
+	(*Package)(nil),               // 37: provisionr.v1.Package
+	(*File)(nil),                  // 38: provisionr.v1.File
+	(*UserAccount)(nil),           // 39: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 40: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 41: provisionr.v1.Firewall
+	(*Service)(nil),               // 42: provisionr.v1.Service
+	(*Jobs)(nil),                  // 43: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 44: provisionr.v1.Scaling
+	(*Download)(nil),              // 45: provisionr.v1.Download
+	(*Group)(nil),                 // 46: provisionr.v1.Group
+	(*Ssh)(nil),                   // 47: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 48: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 49: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 50: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 51: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 52: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 53: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 54: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 55: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 56: provisionr.v1.Check
+	(*Command)(nil),               // 57: provisionr.v1.Command
+	(*Timer)(nil),                 // 58: provisionr.v1.Timer
+	(*ServiceCertificate)(nil),    // 59: provisionr.v1.ServiceCertificate
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	28, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
-	9,  // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
-	6,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
-	20, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
-	4,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	29, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	2,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
-	3,  // 7: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
-	12, // 8: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
-	15, // 9: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
-	30, // 10: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	31, // 11: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
-	5,  // 12: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
-	0,  // 13: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	30, // 14: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	30, // 15: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	30, // 16: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
-	9,  // 17: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	30, // 18: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	32, // 19: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
-	8,  // 20: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
-	23, // 21: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	33, // 22: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	31, // 23: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
-	24, // 24: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
-	12, // 25: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
-	13, // 26: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
-	15, // 27: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	34, // 28: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
-	16, // 29: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	35, // 30: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	36, // 31: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	37, // 32: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	38, // 33: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	39, // 34: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	40, // 35: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	41, // 36: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	25, // 37: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	17, // 38: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	34, // 39: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	34, // 40: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	42, // 41: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	43, // 42: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	18, // 43: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	19, // 44: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	44, // 45: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	45, // 46: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	46, // 47: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	26, // 48: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	47, // 49: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	48, // 50: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	49, // 51: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	50, // 52: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	51, // 53: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	52, // 54: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	53, // 55: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	11, // 56: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	54, // 57: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	55, // 58: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	56, // 59: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	57, // 60: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	58, // 61: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	27, // 62: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	15, // 63: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	16, // 64: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	17, // 65: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	14, // 66: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	14, // 67: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	34, // 68: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	34, // 69: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	34, // 70: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	34, // 71: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	22, // 72: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	21, // 73: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	31, // 74: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	10, // 75: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	76, // [76:76] is the sub-list for method output_type
-	76, // [76:76] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	29, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	10, // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
+	7,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
+	21, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
+	5,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
+	30, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	3,  // 6: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
+	2,  // 7: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
+	31, // 8: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	4,  // 9: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
+	13, // 10: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
+	16, // 11: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
+	31, // 12: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	32, // 13: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	6,  // 14: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
+	0,  // 15: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
+	31, // 16: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	31, // 17: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	31, // 18: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	10, // 19: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
+	31, // 20: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	33, // 21: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	9,  // 22: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
+	24, // 23: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
+	34, // 24: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	32, // 25: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	25, // 26: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
+	13, // 27: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
+	14, // 28: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
+	16, // 29: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
+	35, // 30: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	17, // 31: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
+	36, // 32: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	37, // 33: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	38, // 34: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	39, // 35: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	40, // 36: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	41, // 37: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	42, // 38: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	26, // 39: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	18, // 40: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	35, // 41: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	35, // 42: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	43, // 43: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	44, // 44: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	19, // 45: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	20, // 46: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	45, // 47: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	46, // 48: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	47, // 49: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	27, // 50: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	48, // 51: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	49, // 52: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	50, // 53: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	51, // 54: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	52, // 55: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	53, // 56: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	54, // 57: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	12, // 58: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	55, // 59: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	56, // 60: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	57, // 61: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	58, // 62: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	59, // 63: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	28, // 64: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	16, // 65: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	17, // 66: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	18, // 67: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	15, // 68: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	15, // 69: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	35, // 70: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	35, // 71: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	35, // 72: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	35, // 73: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	23, // 74: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	22, // 75: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	32, // 76: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	11, // 77: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	78, // [78:78] is the sub-list for method output_type
+	78, // [78:78] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3005,16 +3108,16 @@ func file_provisionr_v1_pool_proto_init() {
 	file_provisionr_v1_access_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_init()
-	file_provisionr_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
-	file_provisionr_v1_pool_proto_msgTypes[17].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
+	file_provisionr_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

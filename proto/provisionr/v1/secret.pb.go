@@ -9,6 +9,7 @@ package provisionrv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -32,7 +33,9 @@ type Secret struct {
 	// The version of the data key that encrypted the value.
 	KeyVersion uint64 `protobuf:"varint,4,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
 	// Earlier values that revisions of pools still use, oldest first.
-	Earlier       []*Secret `protobuf:"bytes,5,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Earlier []*Secret `protobuf:"bytes,5,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// When the current value was set. Unset if that was before feature level 6.
+	Changed       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,11 +105,18 @@ func (x *Secret) GetEarlier() []*Secret {
 	return nil
 }
 
+func (x *Secret) GetChanged() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
 var File_provisionr_v1_secret_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x18provisionr/v1/meta.proto\"\xd1\x01\n" +
+	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\x8d\x02\n" +
 	"\x06Secret\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
@@ -115,7 +125,8 @@ const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"ciphertext\x12\x1f\n" +
 	"\vkey_version\x18\x04 \x01(\x04R\n" +
 	"keyVersion\x125\n" +
-	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\aearlierBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\aearlier\x12:\n" +
+	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\achangedBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_secret_proto_rawDescOnce sync.Once
@@ -131,17 +142,19 @@ func file_provisionr_v1_secret_proto_rawDescGZIP() []byte {
 
 var file_provisionr_v1_secret_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
 var file_provisionr_v1_secret_proto_goTypes = []any{
-	(*Secret)(nil),   // 0: provisionr.v1.Secret
-	(*Metadata)(nil), // 1: provisionr.v1.Metadata
+	(*Secret)(nil),                // 0: provisionr.v1.Secret
+	(*Metadata)(nil),              // 1: provisionr.v1.Metadata
+	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
 }
 var file_provisionr_v1_secret_proto_depIdxs = []int32{
 	1, // 0: provisionr.v1.Secret.metadata:type_name -> provisionr.v1.Metadata
 	0, // 1: provisionr.v1.Secret.earlier:type_name -> provisionr.v1.Secret
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 2: provisionr.v1.Secret.changed:type_name -> google.protobuf.Timestamp
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_secret_proto_init() }

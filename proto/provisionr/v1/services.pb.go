@@ -521,7 +521,9 @@ type ApplyRequest struct {
 	// An idempotency key: a repeated request with the same ID has no further effect. Default: generated.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
-	Wait          *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
+	Origins       map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -573,6 +575,13 @@ func (x *ApplyRequest) GetRequestId() string {
 func (x *ApplyRequest) GetWait() *durationpb.Duration {
 	if x != nil {
 		return x.Wait
+	}
+	return nil
+}
+
+func (x *ApplyRequest) GetOrigins() map[string]*Origin {
+	if x != nil {
+		return x.Origins
 	}
 	return nil
 }
@@ -1436,9 +1445,11 @@ func (x *WriteResponse) GetRollouts() []*RolloutStatus {
 }
 
 type ListProofsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Pool        string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Consistency Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=provisionr.v1.Consistency" json:"consistency,omitempty"`
+	// A machine ID. If set, only the proofs about this machine are returned, with that machine and its observers.
+	Machine       string `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1485,6 +1496,13 @@ func (x *ListProofsRequest) GetConsistency() Consistency {
 		return x.Consistency
 	}
 	return Consistency_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *ListProofsRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
 }
 
 type VerifyPoolRequest struct {
@@ -3109,8 +3127,10 @@ func (x *DiffRevisionsResponse) GetVersion() *Version {
 
 type UpgradeAgentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A machine (by ID, slot or FQDN), pool/NAME or all.
+	// A machine (by ID, slot or FQDN), pool/NAME or all. Give either this or selectors.
 	Selector string `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
+	// Several machines or pools, each named as in selector. A machine that is named twice counts once.
+	Selectors []string `protobuf:"bytes,10,rep,name=selectors,proto3" json:"selectors,omitempty"`
 	// How long to wait for each agent to reconnect. Default: 180s.
 	Timeout       *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3152,6 +3172,13 @@ func (x *UpgradeAgentsRequest) GetSelector() string {
 		return x.Selector
 	}
 	return ""
+}
+
+func (x *UpgradeAgentsRequest) GetSelectors() []string {
+	if x != nil {
+		return x.Selectors
+	}
+	return nil
 }
 
 func (x *UpgradeAgentsRequest) GetTimeout() *durationpb.Duration {
@@ -3931,6 +3958,186 @@ func (x *GetMachineRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
+// MachineUsage is what a machine uses now. What its agent cannot measure is unset.
+type MachineUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The share of all CPUs that is in use, from 0 to 1.
+	CpuBusy     *float64 `protobuf:"fixed64,1,opt,name=cpu_busy,json=cpuBusy,proto3,oneof" json:"cpu_busy,omitempty"`
+	Cpus        uint32   `protobuf:"varint,2,opt,name=cpus,proto3" json:"cpus,omitempty"`
+	MemoryBytes uint64   `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// The memory that programs can still get, including caches that the kernel would drop.
+	MemoryAvailableBytes uint64 `protobuf:"varint,4,opt,name=memory_available_bytes,json=memoryAvailableBytes,proto3" json:"memory_available_bytes,omitempty"`
+	// The root file system and the mounted local disks.
+	Filesystems []*DiskUsage `protobuf:"bytes,5,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	// The time since the machine booted.
+	Uptime *durationpb.Duration `protobuf:"bytes,6,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// The systemd units of the pool's services.
+	Services      []*ServiceState `protobuf:"bytes,7,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MachineUsage) Reset() {
+	*x = MachineUsage{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MachineUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MachineUsage) ProtoMessage() {}
+
+func (x *MachineUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MachineUsage.ProtoReflect.Descriptor instead.
+func (*MachineUsage) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *MachineUsage) GetCpuBusy() float64 {
+	if x != nil && x.CpuBusy != nil {
+		return *x.CpuBusy
+	}
+	return 0
+}
+
+func (x *MachineUsage) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *MachineUsage) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *MachineUsage) GetMemoryAvailableBytes() uint64 {
+	if x != nil {
+		return x.MemoryAvailableBytes
+	}
+	return 0
+}
+
+func (x *MachineUsage) GetFilesystems() []*DiskUsage {
+	if x != nil {
+		return x.Filesystems
+	}
+	return nil
+}
+
+func (x *MachineUsage) GetUptime() *durationpb.Duration {
+	if x != nil {
+		return x.Uptime
+	}
+	return nil
+}
+
+func (x *MachineUsage) GetServices() []*ServiceState {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+// ServiceState is the state of a systemd unit.
+type ServiceState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For example nginx.service.
+	Unit string `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"`
+	// systemd's active state, such as active, inactive or failed.
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// systemd's substate, such as running, exited or auto-restart.
+	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	// When the state began.
+	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// How often systemd has restarted the unit since it was last started on purpose.
+	Restarts      uint32 `protobuf:"varint,5,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceState) Reset() {
+	*x = ServiceState{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceState) ProtoMessage() {}
+
+func (x *ServiceState) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceState.ProtoReflect.Descriptor instead.
+func (*ServiceState) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ServiceState) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *ServiceState) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *ServiceState) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *ServiceState) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ServiceState) GetRestarts() uint32 {
+	if x != nil {
+		return x.Restarts
+	}
+	return 0
+}
+
 type ListResourcesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In apply order, at most 512.
@@ -3941,7 +4148,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4160,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4173,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -3997,7 +4204,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4216,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4229,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4077,7 +4284,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4296,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4309,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4121,8 +4328,10 @@ func (x *DeleteMachineRequest) GetRequestId() string {
 
 type ExecRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A machine (by ID, slot or FQDN), pool/NAME or all.
+	// A machine (by ID, slot or FQDN), pool/NAME or all. Give either this or selectors.
 	Selector string `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
+	// Several machines or pools, each named as in selector. A machine that is named twice counts once.
+	Selectors []string `protobuf:"bytes,10,rep,name=selectors,proto3" json:"selectors,omitempty"`
 	// The program and its arguments. Runs without a shell.
 	Command []string `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
 	// The command's standard input, at most 1 MiB.
@@ -4135,7 +4344,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4356,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4369,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -4168,6 +4377,13 @@ func (x *ExecRequest) GetSelector() string {
 		return x.Selector
 	}
 	return ""
+}
+
+func (x *ExecRequest) GetSelectors() []string {
+	if x != nil {
+		return x.Selectors
+	}
+	return nil
 }
 
 func (x *ExecRequest) GetCommand() []string {
@@ -4208,7 +4424,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4220,7 +4436,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4233,7 +4449,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4335,7 +4551,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4347,7 +4563,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4360,7 +4576,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -4425,7 +4641,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4653,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4666,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -4507,7 +4723,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4735,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4748,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4558,7 +4774,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4786,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4799,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4602,7 +4818,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4614,7 +4830,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4627,7 +4843,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4648,7 +4864,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4660,7 +4876,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4673,7 +4889,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -4700,7 +4916,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4928,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4941,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -4761,7 +4977,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4989,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +5002,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -4848,7 +5064,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +5076,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +5089,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -4901,7 +5117,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +5129,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +5142,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -4959,7 +5175,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5187,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5200,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -5006,7 +5222,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5234,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5247,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5070,7 +5286,7 @@ type CheckProviderRequest struct {
 
 func (x *CheckProviderRequest) Reset() {
 	*x = CheckProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5298,7 @@ func (x *CheckProviderRequest) String() string {
 func (*CheckProviderRequest) ProtoMessage() {}
 
 func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5311,7 @@ func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderRequest.ProtoReflect.Descriptor instead.
 func (*CheckProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CheckProviderRequest) GetName() string {
@@ -5141,7 +5357,7 @@ type CheckProviderResponse struct {
 
 func (x *CheckProviderResponse) Reset() {
 	*x = CheckProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5153,7 +5369,7 @@ func (x *CheckProviderResponse) String() string {
 func (*CheckProviderResponse) ProtoMessage() {}
 
 func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5166,7 +5382,7 @@ func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderResponse.ProtoReflect.Descriptor instead.
 func (*CheckProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CheckProviderResponse) GetFindings() []*ProviderFinding {
@@ -5209,7 +5425,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5221,7 +5437,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5234,7 +5450,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -5271,7 +5487,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5499,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5512,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -5346,7 +5562,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5574,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5587,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -5456,7 +5672,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5468,7 +5684,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5481,7 +5697,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -5538,7 +5754,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +5766,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +5779,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -5599,7 +5815,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +5827,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +5840,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -5660,7 +5876,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5672,7 +5888,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5685,7 +5901,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -5722,7 +5938,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5734,7 +5950,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5747,7 +5963,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -5788,7 +6004,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5800,7 +6016,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5813,7 +6029,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -5842,7 +6058,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,7 +6070,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5867,7 +6083,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -5904,7 +6120,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +6132,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +6145,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -5972,7 +6188,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6200,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6213,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -6054,7 +6270,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6282,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6295,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6117,7 +6333,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6345,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6358,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Record) GetName() string {
@@ -6192,7 +6408,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6204,7 +6420,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6217,7 +6433,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -6261,7 +6477,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6489,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6502,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -6350,7 +6566,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6578,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6591,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -6408,7 +6624,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6420,7 +6636,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6433,7 +6649,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -6453,7 +6669,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6465,7 +6681,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6478,7 +6694,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -6505,7 +6721,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6517,7 +6733,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6530,7 +6746,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -6580,7 +6796,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6808,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6821,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -6635,14 +6851,22 @@ type SecretInfo struct {
 	Metadata *Metadata              `protobuf:"bytes,1,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The pools that use the secret.
-	Pools         []string `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
+	Pools []string `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`
+	// The workflows that name the secret.
+	Workflows []string `protobuf:"bytes,4,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	// The zones whose transfer keys use the secret.
+	Zones []string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty"`
+	// When the current value was set. Unset if that is not known.
+	Changed *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The pools that still use an earlier value, because a rollout has not finished or was undone.
+	Earlier       []*EarlierSecretUse `protobuf:"bytes,7,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6654,7 +6878,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6667,7 +6891,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -6691,6 +6915,106 @@ func (x *SecretInfo) GetPools() []string {
 	return nil
 }
 
+func (x *SecretInfo) GetWorkflows() []string {
+	if x != nil {
+		return x.Workflows
+	}
+	return nil
+}
+
+func (x *SecretInfo) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *SecretInfo) GetChanged() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *SecretInfo) GetEarlier() []*EarlierSecretUse {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// EarlierSecretUse says that a pool uses an earlier value of a secret.
+type EarlierSecretUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The secret's revision.
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The number of machines that are meant to have it now.
+	Machines uint32 `protobuf:"varint,3,opt,name=machines,proto3" json:"machines,omitempty"`
+	// True if the pool's current generation uses it, so that no rollout will replace it.
+	Stays         bool `protobuf:"varint,4,opt,name=stays,proto3" json:"stays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierSecretUse) Reset() {
+	*x = EarlierSecretUse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierSecretUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierSecretUse) ProtoMessage() {}
+
+func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierSecretUse.ProtoReflect.Descriptor instead.
+func (*EarlierSecretUse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *EarlierSecretUse) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *EarlierSecretUse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *EarlierSecretUse) GetMachines() uint32 {
+	if x != nil {
+		return x.Machines
+	}
+	return 0
+}
+
+func (x *EarlierSecretUse) GetStays() bool {
+	if x != nil {
+		return x.Stays
+	}
+	return false
+}
+
 type PutSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6702,7 +7026,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6714,7 +7038,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6727,7 +7051,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -6761,7 +7085,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +7097,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +7110,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -6822,7 +7146,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6834,7 +7158,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6847,7 +7171,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -6904,7 +7228,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6916,7 +7240,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6929,7 +7253,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -6968,7 +7292,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6980,7 +7304,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6993,7 +7317,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -7034,7 +7358,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7370,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7383,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -7091,7 +7415,7 @@ type SteerWorkflowRequest struct {
 
 func (x *SteerWorkflowRequest) Reset() {
 	*x = SteerWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7103,7 +7427,7 @@ func (x *SteerWorkflowRequest) String() string {
 func (*SteerWorkflowRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7116,7 +7440,7 @@ func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SteerWorkflowRequest) GetName() string {
@@ -7168,7 +7492,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7180,7 +7504,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7193,7 +7517,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -7239,7 +7563,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7251,7 +7575,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7264,7 +7588,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -7318,7 +7642,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7330,7 +7654,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7343,7 +7667,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -7414,7 +7738,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7426,7 +7750,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7439,7 +7763,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -7479,7 +7803,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7491,7 +7815,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7504,7 +7828,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -7562,7 +7886,7 @@ type GetWorkflowOutputRequest struct {
 
 func (x *GetWorkflowOutputRequest) Reset() {
 	*x = GetWorkflowOutputRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7574,7 +7898,7 @@ func (x *GetWorkflowOutputRequest) String() string {
 func (*GetWorkflowOutputRequest) ProtoMessage() {}
 
 func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7587,7 +7911,7 @@ func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowOutputRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowOutputRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GetWorkflowOutputRequest) GetName() string {
@@ -7657,7 +7981,7 @@ type WorkflowOutput struct {
 
 func (x *WorkflowOutput) Reset() {
 	*x = WorkflowOutput{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7669,7 +7993,7 @@ func (x *WorkflowOutput) String() string {
 func (*WorkflowOutput) ProtoMessage() {}
 
 func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7682,7 +8006,7 @@ func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowOutput.ProtoReflect.Descriptor instead.
 func (*WorkflowOutput) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WorkflowOutput) GetStep() string {
@@ -7764,7 +8088,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7776,7 +8100,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7789,7 +8113,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -7810,7 +8134,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +8146,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +8159,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -7873,7 +8197,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7885,7 +8209,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7898,7 +8222,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -7949,7 +8273,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8285,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8298,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -8028,7 +8352,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8040,7 +8364,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8053,7 +8377,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -8124,7 +8448,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8136,7 +8460,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8149,7 +8473,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -8193,7 +8517,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8205,7 +8529,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8218,7 +8542,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -8278,7 +8602,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8290,7 +8614,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8303,7 +8627,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -8393,7 +8717,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8405,7 +8729,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8418,7 +8742,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Removed) GetKind() string {
@@ -8454,7 +8778,7 @@ type CaptureProfileRequest struct {
 
 func (x *CaptureProfileRequest) Reset() {
 	*x = CaptureProfileRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8466,7 +8790,7 @@ func (x *CaptureProfileRequest) String() string {
 func (*CaptureProfileRequest) ProtoMessage() {}
 
 func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8479,7 +8803,7 @@ func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureProfileRequest.ProtoReflect.Descriptor instead.
 func (*CaptureProfileRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CaptureProfileRequest) GetKind() string {
@@ -8505,7 +8829,7 @@ type ProfileChunk struct {
 
 func (x *ProfileChunk) Reset() {
 	*x = ProfileChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8517,7 +8841,7 @@ func (x *ProfileChunk) String() string {
 func (*ProfileChunk) ProtoMessage() {}
 
 func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8530,7 +8854,7 @@ func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileChunk.ProtoReflect.Descriptor instead.
 func (*ProfileChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ProfileChunk) GetData() []byte {
@@ -8550,7 +8874,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8562,7 +8886,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8575,7 +8899,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -8594,7 +8918,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8606,7 +8930,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8619,7 +8943,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -8637,7 +8961,7 @@ type SendTestNoticeRequest struct {
 
 func (x *SendTestNoticeRequest) Reset() {
 	*x = SendTestNoticeRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8649,7 +8973,7 @@ func (x *SendTestNoticeRequest) String() string {
 func (*SendTestNoticeRequest) ProtoMessage() {}
 
 func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8662,7 +8986,7 @@ func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeRequest.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 type SendTestNoticeResponse struct {
@@ -8676,7 +9000,7 @@ type SendTestNoticeResponse struct {
 
 func (x *SendTestNoticeResponse) Reset() {
 	*x = SendTestNoticeResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8688,7 +9012,7 @@ func (x *SendTestNoticeResponse) String() string {
 func (*SendTestNoticeResponse) ProtoMessage() {}
 
 func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8701,7 +9025,7 @@ func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeResponse.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SendTestNoticeResponse) GetServer() string {
@@ -8735,7 +9059,7 @@ type NoticeDelivery struct {
 
 func (x *NoticeDelivery) Reset() {
 	*x = NoticeDelivery{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8747,7 +9071,7 @@ func (x *NoticeDelivery) String() string {
 func (*NoticeDelivery) ProtoMessage() {}
 
 func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8760,7 +9084,7 @@ func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeDelivery.ProtoReflect.Descriptor instead.
 func (*NoticeDelivery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *NoticeDelivery) GetTarget() string {
@@ -8801,7 +9125,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8813,7 +9137,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8826,7 +9150,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -8846,7 +9170,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8858,7 +9182,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8871,7 +9195,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -8903,7 +9227,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8915,7 +9239,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8928,7 +9252,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -8989,7 +9313,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9325,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9338,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -9033,7 +9357,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9045,7 +9369,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9058,7 +9382,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -9086,7 +9410,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9098,7 +9422,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9111,7 +9435,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -9186,7 +9510,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9198,7 +9522,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9211,7 +9535,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -9273,7 +9597,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9285,7 +9609,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9298,7 +9622,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -9318,7 +9642,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9330,7 +9654,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9343,7 +9667,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -9365,7 +9689,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9377,7 +9701,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9390,7 +9714,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -9417,7 +9741,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9429,7 +9753,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9442,7 +9766,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -9460,7 +9784,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9472,7 +9796,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9485,7 +9809,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 type ListMembersResponse struct {
@@ -9497,7 +9821,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9833,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9846,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -9540,7 +9864,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9552,7 +9876,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9565,7 +9889,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 type CreateJoinTokenResponse struct {
@@ -9578,7 +9902,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9590,7 +9914,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9603,7 +9927,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -9632,7 +9956,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9644,7 +9968,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9657,7 +9981,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -9682,7 +10006,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9694,7 +10018,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9707,7 +10031,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 type SnapshotChunk struct {
@@ -9719,7 +10043,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9731,7 +10055,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9744,7 +10068,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -9762,7 +10086,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9774,7 +10098,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9787,7 +10111,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 type GetSessionResponse struct {
@@ -9807,7 +10131,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9819,7 +10143,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9832,7 +10156,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -9878,7 +10202,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9890,7 +10214,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9903,7 +10227,115 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+}
+
+type CreateSignInLinkRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The page of the console to show after signing in, for example /pools/web. Default: the overview.
+	Page          string `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSignInLinkRequest) Reset() {
+	*x = CreateSignInLinkRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSignInLinkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSignInLinkRequest) ProtoMessage() {}
+
+func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
+func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+}
+
+func (x *CreateSignInLinkRequest) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
+}
+
+type CreateSignInLinkResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The link's path and query, to be appended to the address of any server. It holds a secret.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// When the link stops working.
+	Expires *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	// The name under which the link is listed among the tokens and in the audit trail.
+	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSignInLinkResponse) Reset() {
+	*x = CreateSignInLinkResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSignInLinkResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSignInLinkResponse) ProtoMessage() {}
+
+func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
+func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+}
+
+func (x *CreateSignInLinkResponse) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *CreateSignInLinkResponse) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
+func (x *CreateSignInLinkResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 type RevokeCertificateRequest struct {
@@ -9917,7 +10349,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9929,7 +10361,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9942,7 +10374,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -9971,7 +10403,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9983,7 +10415,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9996,7 +10428,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -10025,7 +10457,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10037,7 +10469,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10050,7 +10482,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -10082,7 +10514,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10094,7 +10526,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10107,7 +10539,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -10121,7 +10553,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10133,7 +10565,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10146,7 +10578,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -10181,7 +10613,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10193,7 +10625,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10206,7 +10638,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -10255,7 +10687,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10267,7 +10699,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10280,7 +10712,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -10307,7 +10739,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10319,7 +10751,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10332,7 +10764,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -10362,7 +10794,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10374,7 +10806,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10387,7 +10819,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -10421,7 +10853,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10433,7 +10865,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10446,7 +10878,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -10472,7 +10904,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10484,7 +10916,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10497,7 +10929,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -10539,7 +10971,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10551,7 +10983,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10564,7 +10996,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -10599,7 +11031,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10611,7 +11043,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10624,7 +11056,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -10672,7 +11104,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10684,7 +11116,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10697,7 +11129,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -10725,7 +11157,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10737,7 +11169,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10750,7 +11182,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -10800,13 +11232,17 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"q\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa3\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xc5\x02\n" +
 	"\fApplyRequest\x12<\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\x12&\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\trequestId\x12-\n" +
 	"\x04wait\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xa6\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12M\n" +
+	"\aorigins\x18\v \x03(\v2(.provisionr.v1.ApplyRequest.OriginsEntryB\t\xbaH\x06\x9a\x01\x03\x10\xe8\aR\aorigins\x1aQ\n" +
+	"\fOriginsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\"\xa6\x01\n" +
 	"\rApplyResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x122\n" +
@@ -10870,10 +11306,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\rWriteResponse\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x128\n" +
 	"\brollouts\x18\n" +
-	" \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\"e\n" +
+	" \x03(\v2\x1c.provisionr.v1.RolloutStatusR\brollouts\"\x7f\n" +
 	"\x11ListProofsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\\\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x18\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\"\\\n" +
 	"\x11VerifyPoolRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xa8\x01\n" +
@@ -11017,10 +11454,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x122\n" +
 	"\x06fields\x18\x03 \x03(\v2\x1a.provisionr.v1.FieldChangeR\x06fields\x120\n" +
-	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"s\n" +
-	"\x14UpgradeAgentsRequest\x12&\n" +
-	"\bselector\x18\x01 \x01(\tB\n" +
-	"\xbaH\ar\x05\x10\x01\x18\xff\x01R\bselector\x123\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa3\x01\n" +
+	"\x14UpgradeAgentsRequest\x12$\n" +
+	"\bselector\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bselector\x120\n" +
+	"\tselectors\x18\n" +
+	" \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x90N\"\ar\x05\x10\x01\x18\xff\x01R\tselectors\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"w\n" +
 	"\x15UpgradeAgentsResponse\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x18\n" +
@@ -11085,7 +11523,22 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x10_next_page_token\"e\n" +
 	"\x11GetMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
-	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"T\n" +
+	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\xd0\x02\n" +
+	"\fMachineUsage\x12\x1e\n" +
+	"\bcpu_busy\x18\x01 \x01(\x01H\x00R\acpuBusy\x88\x01\x01\x12\x12\n" +
+	"\x04cpus\x18\x02 \x01(\rR\x04cpus\x12!\n" +
+	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x124\n" +
+	"\x16memory_available_bytes\x18\x04 \x01(\x04R\x14memoryAvailableBytes\x12:\n" +
+	"\vfilesystems\x18\x05 \x03(\v2\x18.provisionr.v1.DiskUsageR\vfilesystems\x121\n" +
+	"\x06uptime\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x127\n" +
+	"\bservices\x18\a \x03(\v2\x1b.provisionr.v1.ServiceStateR\bservicesB\v\n" +
+	"\t_cpu_busy\"\x9e\x01\n" +
+	"\fServiceState\x12\x12\n" +
+	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
+	"\brestarts\x18\x05 \x01(\rR\brestarts\"T\n" +
 	"\x15ListResourcesResponse\x12;\n" +
 	"\tresources\x18\x01 \x03(\v2\x1d.provisionr.v1.ResourceStatusR\tresources\"\xb2\x01\n" +
 	"\x0eResourceStatus\x12\x1a\n" +
@@ -11098,10 +11551,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x14DeleteMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"\xb2\x01\n" +
-	"\vExecRequest\x12&\n" +
-	"\bselector\x18\x01 \x01(\tB\n" +
-	"\xbaH\ar\x05\x10\x01\x18\xff\x01R\bselector\x12%\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"\xe2\x01\n" +
+	"\vExecRequest\x12$\n" +
+	"\bselector\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bselector\x120\n" +
+	"\tselectors\x18\n" +
+	" \x03(\tB\x12\xbaH\x0f\x92\x01\f\x10\x90N\"\ar\x05\x10\x01\x18\xff\x01R\tselectors\x12%\n" +
 	"\acommand\x18\x02 \x03(\tB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\acommand\x12\x1f\n" +
 	"\x05stdin\x18\x03 \x01(\fB\t\xbaH\x06z\x04\x18\x80\x80@R\x05stdin\x123\n" +
 	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x93\x01\n" +
@@ -11290,12 +11744,21 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\asecrets\x18\x01 \x03(\v2\x19.provisionr.v1.SecretInfoR\asecrets\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"s\n" +
+	"\x10_next_page_token\"\x98\x02\n" +
 	"\n" +
 	"SecretInfo\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
-	"\x05pools\x18\x03 \x03(\tR\x05pools\"\x93\x01\n" +
+	"\x05pools\x18\x03 \x03(\tR\x05pools\x12\x1c\n" +
+	"\tworkflows\x18\x04 \x03(\tR\tworkflows\x12\x14\n" +
+	"\x05zones\x18\x05 \x03(\tR\x05zones\x124\n" +
+	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x129\n" +
+	"\aearlier\x18\a \x03(\v2\x1f.provisionr.v1.EarlierSecretUseR\aearlier\"t\n" +
+	"\x10EarlierSecretUse\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
+	"\bmachines\x18\x03 \x01(\rR\bmachines\x12\x14\n" +
+	"\x05stays\x18\x04 \x01(\bR\x05stays\"\x93\x01\n" +
 	"\x10PutSecretRequest\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x12\x1f\n" +
 	"\x05value\x18\x02 \x01(\fB\t\xbaH\x06z\x04\x18\x80\x80\x04R\x05value\x12\x1d\n" +
@@ -11531,7 +11994,13 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"credential\x124\n" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x16\n" +
 	"\x06person\x18\x05 \x01(\tR\x06person\"\x13\n" +
-	"\x11EndSessionRequest\"j\n" +
+	"\x11EndSessionRequest\"7\n" +
+	"\x17CreateSignInLinkRequest\x12\x1c\n" +
+	"\x04page\x18\x01 \x01(\tB\b\xbaH\x05r\x03\x18\x80\bR\x04page\"x\n" +
+	"\x18CreateSignInLinkResponse\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x124\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"j\n" +
 	"\x18RevokeCertificateRequest\x12/\n" +
 	"\x06serial\x18\x01 \x01(\tB\x17\xbaH\x14r\x122\x10^[0-9a-f]{1,40}$R\x06serial\x12\x1d\n" +
 	"\n" +
@@ -11631,12 +12100,13 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x89\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x84\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x85\x0e\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x82\x0f\n" +
 	"\x0eMachineService\x12u\n" +
 	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12k\n" +
 	"\n" +
 	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"#\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12\x86\x01\n" +
-	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12w\n" +
+	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12{\n" +
+	"\x0fGetMachineUsage\x12 .provisionr.v1.GetMachineRequest\x1a\x1b.provisionr.v1.MachineUsage\")\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1b\x12\x19/v1/machines/{name}/usage\x12w\n" +
 	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"#\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12g\n" +
 	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\"$\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
 	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x8b\x01\n" +
@@ -11711,8 +12181,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0eSendTestNotice\x12$.provisionr.v1.SendTestNoticeRequest\x1a%.provisionr.v1.SendTestNoticeResponse\"%\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02\x1b:\x01*\"\x16/v1/server/test-notice\x12\x89\x01\n" +
 	"\x10ListAuditRecords\x12&.provisionr.v1.ListAuditRecordsRequest\x1a'.provisionr.v1.ListAuditRecordsResponse\"$\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/server/audit-records\x12]\n" +
 	"\x10ExportAuditTrail\x12&.provisionr.v1.ExportAuditTrailRequest\x1a\x19.provisionr.v1.AuditChunk\"\x04\xa8\xed\x18\x030\x01\x12[\n" +
-	"\x0eCaptureProfile\x12$.provisionr.v1.CaptureProfileRequest\x1a\x1b.provisionr.v1.ProfileChunk\"\x04\xa8\xed\x18\x030\x012\xa1\n" +
-	"\n" +
+	"\x0eCaptureProfile\x12$.provisionr.v1.CaptureProfileRequest\x1a\x1b.provisionr.v1.ProfileChunk\"\x04\xa8\xed\x18\x030\x012\xac\v\n" +
 	"\rAccessService\x12e\n" +
 	"\tListUsers\x12\x1f.provisionr.v1.ListUsersRequest\x1a .provisionr.v1.ListUsersResponse\"\x15\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\v\x12\t/v1/users\x12j\n" +
 	"\n" +
@@ -11731,7 +12200,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"GetSession\x12 .provisionr.v1.GetSessionRequest\x1a!.provisionr.v1.GetSessionResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/session\x12p\n" +
 	"\n" +
-	"EndSession\x12 .provisionr.v1.EndSessionRequest\x1a\x1c.provisionr.v1.WriteResponse\"\"\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/v1/session:endBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1P\x05b\x06proto3"
+	"EndSession\x12 .provisionr.v1.EndSessionRequest\x1a\x1c.provisionr.v1.WriteResponse\"\"\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\x14:\x01*\"\x0f/v1/session:end\x12\x88\x01\n" +
+	"\x10CreateSignInLink\x12&.provisionr.v1.CreateSignInLinkRequest\x1a'.provisionr.v1.CreateSignInLinkResponse\"#\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\x15:\x01*\"\x10/v1/session:linkBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1P\x05b\x06proto3"
 
 var (
 	file_provisionr_v1_services_proto_rawDescOnce sync.Once
@@ -11746,7 +12216,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 164)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 170)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
 	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
@@ -11804,511 +12274,532 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*ListMachinesRequest)(nil),        // 53: provisionr.v1.ListMachinesRequest
 	(*ListMachinesResponse)(nil),       // 54: provisionr.v1.ListMachinesResponse
 	(*GetMachineRequest)(nil),          // 55: provisionr.v1.GetMachineRequest
-	(*ListResourcesResponse)(nil),      // 56: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 57: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 58: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 59: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 60: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 61: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 62: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 63: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 64: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 65: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 66: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 67: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 68: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 69: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 70: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 71: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 72: provisionr.v1.AuditProviderResponse
-	(*CheckProviderRequest)(nil),       // 73: provisionr.v1.CheckProviderRequest
-	(*CheckProviderResponse)(nil),      // 74: provisionr.v1.CheckProviderResponse
-	(*LoseProviderRequest)(nil),        // 75: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 76: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 77: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 78: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 79: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 80: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 81: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 82: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 83: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 84: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 85: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 86: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 87: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 88: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 89: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 90: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 91: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 92: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 93: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 94: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 95: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 96: provisionr.v1.SecretInfo
-	(*PutSecretRequest)(nil),           // 97: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 98: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 99: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 100: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 101: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 102: provisionr.v1.DeleteWorkflowRequest
-	(*SteerWorkflowRequest)(nil),       // 103: provisionr.v1.SteerWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 104: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 105: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 106: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 107: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 108: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowOutputRequest)(nil),   // 109: provisionr.v1.GetWorkflowOutputRequest
-	(*WorkflowOutput)(nil),             // 110: provisionr.v1.WorkflowOutput
-	(*GetWorkflowFilesRequest)(nil),    // 111: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 112: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 113: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 114: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 115: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 116: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 117: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 118: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 119: provisionr.v1.Removed
-	(*CaptureProfileRequest)(nil),      // 120: provisionr.v1.CaptureProfileRequest
-	(*ProfileChunk)(nil),               // 121: provisionr.v1.ProfileChunk
-	(*ExportAuditTrailRequest)(nil),    // 122: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 123: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 124: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 125: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 126: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 127: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 128: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 129: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 130: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 131: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 132: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 133: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 134: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 135: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 136: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 137: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 138: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 139: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 140: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 141: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 142: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 143: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 144: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 145: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 146: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 147: provisionr.v1.EndSessionRequest
-	(*RevokeCertificateRequest)(nil),   // 148: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 149: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 150: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 151: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 152: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 153: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 154: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 155: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 156: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 157: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 158: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 159: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 160: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 161: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 162: provisionr.v1.CreateTokenResponse
-	nil,                                // 163: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 164: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 165: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 166: google.protobuf.Duration
-	(*Version)(nil),                    // 167: provisionr.v1.Version
-	(*Change)(nil),                     // 168: provisionr.v1.Change
-	(*Machine)(nil),                    // 169: provisionr.v1.Machine
-	(Consistency)(0),                   // 170: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 171: provisionr.v1.Pool
-	(*Proof)(nil),                      // 172: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 173: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 174: provisionr.v1.Caller
-	(*Undo)(nil),                       // 175: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 176: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 177: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 178: provisionr.v1.FieldChange
-	(*ProviderFinding)(nil),            // 179: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                       // 180: provisionr.v1.Wish
-	(*Choice)(nil),                     // 181: provisionr.v1.Choice
-	(Phase)(0),                         // 182: provisionr.v1.Phase
-	(*BakedImage)(nil),                 // 183: provisionr.v1.BakedImage
-	(*Zone)(nil),                       // 184: provisionr.v1.Zone
-	(*Network)(nil),                    // 185: provisionr.v1.Network
-	(*Provider)(nil),                   // 186: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 187: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 188: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 189: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 190: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 191: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 192: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 193: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 194: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 195: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 196: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 197: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 198: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 199: provisionr.v1.Grant
-	(*User)(nil),                       // 200: provisionr.v1.User
-	(*Token)(nil),                      // 201: provisionr.v1.Token
-	(Role)(0),                          // 202: provisionr.v1.Role
+	(*MachineUsage)(nil),               // 56: provisionr.v1.MachineUsage
+	(*ServiceState)(nil),               // 57: provisionr.v1.ServiceState
+	(*ListResourcesResponse)(nil),      // 58: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 59: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 60: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 61: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 62: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 63: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 64: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 65: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 66: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 67: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 68: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 69: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 70: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 71: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 72: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 73: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 74: provisionr.v1.AuditProviderResponse
+	(*CheckProviderRequest)(nil),       // 75: provisionr.v1.CheckProviderRequest
+	(*CheckProviderResponse)(nil),      // 76: provisionr.v1.CheckProviderResponse
+	(*LoseProviderRequest)(nil),        // 77: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 78: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 79: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 80: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 81: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 82: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 83: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 84: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 85: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 86: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 87: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 88: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 89: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 90: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 91: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 92: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 93: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 94: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 95: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 96: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 97: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 98: provisionr.v1.SecretInfo
+	(*EarlierSecretUse)(nil),           // 99: provisionr.v1.EarlierSecretUse
+	(*PutSecretRequest)(nil),           // 100: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 101: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 102: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 103: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 104: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 105: provisionr.v1.DeleteWorkflowRequest
+	(*SteerWorkflowRequest)(nil),       // 106: provisionr.v1.SteerWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 107: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 108: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 109: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 110: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 111: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowOutputRequest)(nil),   // 112: provisionr.v1.GetWorkflowOutputRequest
+	(*WorkflowOutput)(nil),             // 113: provisionr.v1.WorkflowOutput
+	(*GetWorkflowFilesRequest)(nil),    // 114: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 115: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 116: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 117: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 118: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 119: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 120: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 121: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 122: provisionr.v1.Removed
+	(*CaptureProfileRequest)(nil),      // 123: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),               // 124: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),    // 125: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 126: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),      // 127: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),     // 128: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),             // 129: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),         // 130: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 131: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 132: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 133: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 134: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 135: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 136: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 137: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 138: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 139: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 140: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 141: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 142: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 143: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 144: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 145: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 146: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 147: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 148: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 149: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 150: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),    // 151: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),   // 152: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),   // 153: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 154: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 155: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 156: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 157: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 158: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 159: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 160: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 161: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 162: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 163: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 164: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 165: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 166: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 167: provisionr.v1.CreateTokenResponse
+	nil,                                // 168: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                // 169: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                // 170: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	(*Object)(nil),                     // 171: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 172: google.protobuf.Duration
+	(*Version)(nil),                    // 173: provisionr.v1.Version
+	(*Change)(nil),                     // 174: provisionr.v1.Change
+	(*Machine)(nil),                    // 175: provisionr.v1.Machine
+	(Consistency)(0),                   // 176: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 177: provisionr.v1.Pool
+	(*Proof)(nil),                      // 178: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 179: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 180: provisionr.v1.Caller
+	(*Undo)(nil),                       // 181: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 182: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 183: provisionr.v1.Failure
+	(*FieldChange)(nil),                // 184: provisionr.v1.FieldChange
+	(*DiskUsage)(nil),                  // 185: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),            // 186: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                       // 187: provisionr.v1.Wish
+	(*Choice)(nil),                     // 188: provisionr.v1.Choice
+	(Phase)(0),                         // 189: provisionr.v1.Phase
+	(*BakedImage)(nil),                 // 190: provisionr.v1.BakedImage
+	(*Zone)(nil),                       // 191: provisionr.v1.Zone
+	(*Network)(nil),                    // 192: provisionr.v1.Network
+	(*Provider)(nil),                   // 193: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 194: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 195: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 196: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 197: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 198: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 199: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                   // 200: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),              // 201: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 202: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 203: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 204: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 205: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 206: provisionr.v1.Grant
+	(*User)(nil),                       // 207: provisionr.v1.User
+	(*Token)(nil),                      // 208: provisionr.v1.Token
+	(Role)(0),                          // 209: provisionr.v1.Role
+	(*Origin)(nil),                     // 210: provisionr.v1.Origin
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	165, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	166, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	171, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	172, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	167, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	173, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	165, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	171, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	168, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	167, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	165, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	166, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	168, // 11: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	167, // 12: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	169, // 13: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
-	12,  // 14: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	166, // 15: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	166, // 16: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	170, // 17: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
-	15,  // 18: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	167, // 19: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	170, // 20: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 21: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	171, // 22: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	167, // 23: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	170, // 24: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 25: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	167, // 26: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
-	28,  // 27: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	170, // 28: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 29: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	172, // 30: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	169, // 31: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	167, // 32: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	170, // 33: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
-	28,  // 34: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	167, // 35: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	170, // 36: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 37: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	174, // 38: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
-	30,  // 39: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
-	31,  // 40: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	167, // 41: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	173, // 42: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
-	29,  // 43: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	175, // 44: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	176, // 45: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
-	0,   // 46: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	176, // 47: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	173, // 48: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	173, // 49: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	177, // 50: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	167, // 51: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	168, // 52: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	167, // 53: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	170, // 54: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	41,  // 55: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	167, // 56: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	173, // 57: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	174, // 58: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	175, // 59: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	170, // 60: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	178, // 61: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	167, // 62: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	166, // 63: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	166, // 64: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	167, // 65: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	169, // 66: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	170, // 67: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	166, // 68: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	169, // 69: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	167, // 70: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	170, // 71: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	57,  // 72: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	173, // 73: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	166, // 74: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	62,  // 75: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	30,  // 76: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	167, // 77: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	173, // 78: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	170, // 79: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	68,  // 80: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	167, // 81: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	173, // 82: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	77,  // 83: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	167, // 84: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	179, // 85: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	180, // 86: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	181, // 87: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	167, // 88: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	182, // 89: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	183, // 90: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	170, // 91: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	184, // 92: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	167, // 93: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	185, // 94: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	167, // 95: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	186, // 96: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	167, // 97: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	170, // 98: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	187, // 99: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	170, // 100: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	88,  // 101: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	167, // 102: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	188, // 103: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	167, // 104: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	170, // 105: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	189, // 106: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	167, // 107: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	170, // 108: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	96,  // 109: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	167, // 110: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	190, // 111: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	170, // 112: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	101, // 113: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	167, // 114: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	191, // 115: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	173, // 116: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	166, // 117: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	163, // 118: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	192, // 119: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	193, // 120: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	170, // 121: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	192, // 122: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	167, // 123: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	166, // 124: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	170, // 125: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	164, // 126: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	194, // 127: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	195, // 128: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	167, // 129: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	165, // 130: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	119, // 131: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	167, // 132: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	166, // 133: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	173, // 134: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	126, // 135: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	173, // 136: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	173, // 137: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	196, // 138: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	170, // 139: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	197, // 140: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	167, // 141: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	174, // 142: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	133, // 143: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	173, // 144: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	173, // 145: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	166, // 146: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	173, // 147: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	198, // 148: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	173, // 149: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	174, // 150: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	199, // 151: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	173, // 152: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	166, // 153: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	173, // 154: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	200, // 155: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	166, // 156: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	201, // 157: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	202, // 158: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	166, // 159: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	201, // 160: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	5,   // 161: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 162: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 163: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 164: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 165: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 166: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 167: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 168: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 169: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 170: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 171: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 172: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 173: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	32,  // 174: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	33,  // 175: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	34,  // 176: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 177: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	35,  // 178: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	39,  // 179: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 180: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	53,  // 181: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	55,  // 182: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 183: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	58,  // 184: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	59,  // 185: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	51,  // 186: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 187: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 188: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 189: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	48,  // 190: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	49,  // 191: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	55,  // 192: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	55,  // 193: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	64,  // 194: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	78,  // 195: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	78,  // 196: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	78,  // 197: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	83,  // 198: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	83,  // 199: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	83,  // 200: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	82,  // 201: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	71,  // 202: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	73,  // 203: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	75,  // 204: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	86,  // 205: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	84,  // 206: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	85,  // 207: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	66,  // 208: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	69,  // 209: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	70,  // 210: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	78,  // 211: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	90,  // 212: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	92,  // 213: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	82,  // 214: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	94,  // 215: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	97,  // 216: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	98,  // 217: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	99,  // 218: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	83,  // 219: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	102, // 220: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	104, // 221: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	103, // 222: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	106, // 223: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	108, // 224: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	109, // 225: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	111, // 226: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	113, // 227: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	114, // 228: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	115, // 229: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	115, // 230: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	117, // 231: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	131, // 232: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	138, // 233: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	140, // 234: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	142, // 235: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	134, // 236: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	136, // 237: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	143, // 238: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	144, // 239: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	127, // 240: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	124, // 241: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	129, // 242: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	122, // 243: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	120, // 244: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	153, // 245: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	155, // 246: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	156, // 247: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	148, // 248: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	149, // 249: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	151, // 250: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	158, // 251: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	160, // 252: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	161, // 253: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	145, // 254: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	147, // 255: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	7,   // 256: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 257: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 258: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 259: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	171, // 260: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 261: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 262: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 263: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 264: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 265: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 266: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 267: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 268: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 269: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 270: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 271: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 272: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	36,  // 273: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	40,  // 274: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 275: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	54,  // 276: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	169, // 277: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	56,  // 278: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	21,  // 279: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	60,  // 280: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	52,  // 281: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 282: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 283: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 284: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	169, // 285: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	50,  // 286: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	61,  // 287: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	63,  // 288: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	65,  // 289: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	79,  // 290: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	80,  // 291: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	81,  // 292: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	184, // 293: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	185, // 294: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	186, // 295: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 296: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	72,  // 297: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	74,  // 298: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	76,  // 299: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	87,  // 300: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 301: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 302: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	67,  // 303: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 304: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 305: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	89,  // 306: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	91,  // 307: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	93,  // 308: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 309: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	95,  // 310: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 311: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 312: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	100, // 313: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	191, // 314: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 315: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	105, // 316: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	191, // 317: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	107, // 318: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	192, // 319: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	110, // 320: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	112, // 321: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	192, // 322: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	192, // 323: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	116, // 324: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	195, // 325: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	118, // 326: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	132, // 327: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	139, // 328: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	141, // 329: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 330: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	135, // 331: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	137, // 332: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	144, // 333: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 334: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	128, // 335: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	125, // 336: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	130, // 337: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	123, // 338: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	121, // 339: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	154, // 340: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 341: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	157, // 342: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 343: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	150, // 344: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	152, // 345: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	159, // 346: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	162, // 347: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 348: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	146, // 349: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 350: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	256, // [256:351] is the sub-list for method output_type
-	161, // [161:256] is the sub-list for method input_type
-	161, // [161:161] is the sub-list for extension type_name
-	161, // [161:161] is the sub-list for extension extendee
-	0,   // [0:161] is the sub-list for field type_name
+	174, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	173, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	171, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	172, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	168, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	174, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	173, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	175, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	12,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
+	172, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	172, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	176, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	15,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
+	173, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	176, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	172, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	177, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	173, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	176, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	172, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	173, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	28,  // 28: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	176, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	172, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	178, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	175, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	173, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	176, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	28,  // 35: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
+	173, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	176, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	179, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	180, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	30,  // 40: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
+	31,  // 41: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
+	173, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	179, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	29,  // 44: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
+	181, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	182, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	0,   // 47: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
+	182, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	179, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	179, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	183, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	173, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	174, // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	173, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	176, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	41,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
+	173, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	179, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	180, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	181, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	176, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	173, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	172, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	172, // 65: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	173, // 66: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	175, // 67: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	176, // 68: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	172, // 69: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	175, // 70: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	173, // 71: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	176, // 72: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	185, // 73: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	172, // 74: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	57,  // 75: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
+	179, // 76: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	59,  // 77: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	179, // 78: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	172, // 79: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	64,  // 80: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	30,  // 81: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	173, // 82: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	179, // 83: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	176, // 84: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	70,  // 85: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	173, // 86: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	179, // 87: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	79,  // 88: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	173, // 89: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	186, // 90: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	187, // 91: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	188, // 92: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	173, // 93: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	189, // 94: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	190, // 95: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	176, // 96: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 97: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	173, // 98: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	192, // 99: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	173, // 100: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	193, // 101: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	173, // 102: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	176, // 103: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	194, // 104: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	176, // 105: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	90,  // 106: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	173, // 107: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	195, // 108: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	173, // 109: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	176, // 110: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	196, // 111: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	173, // 112: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	176, // 113: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	98,  // 114: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	173, // 115: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	197, // 116: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	179, // 117: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	99,  // 118: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
+	176, // 119: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	104, // 120: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	173, // 121: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	198, // 122: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	179, // 123: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	172, // 124: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	169, // 125: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	199, // 126: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	200, // 127: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	176, // 128: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	199, // 129: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	173, // 130: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	172, // 131: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	176, // 132: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	170, // 133: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	201, // 134: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	202, // 135: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	173, // 136: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	171, // 137: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	122, // 138: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	173, // 139: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	172, // 140: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	179, // 141: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	129, // 142: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
+	179, // 143: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	179, // 144: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	203, // 145: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	176, // 146: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	204, // 147: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	173, // 148: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	180, // 149: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	136, // 150: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	179, // 151: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	179, // 152: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	172, // 153: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	179, // 154: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	205, // 155: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	179, // 156: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	180, // 157: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	206, // 158: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	179, // 159: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	179, // 160: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	172, // 161: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	179, // 162: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	207, // 163: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	172, // 164: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	208, // 165: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	209, // 166: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	172, // 167: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	208, // 168: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	210, // 169: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	5,   // 170: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 171: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 172: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	16,  // 173: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	18,  // 174: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	19,  // 175: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	20,  // 176: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 177: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	23,  // 178: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 179: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	13,  // 180: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	25,  // 181: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	27,  // 182: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	32,  // 183: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	33,  // 184: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	34,  // 185: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	37,  // 186: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	35,  // 187: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	39,  // 188: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	42,  // 189: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	53,  // 190: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	55,  // 191: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 192: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 193: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
+	60,  // 194: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	61,  // 195: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	51,  // 196: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	44,  // 197: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 198: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 199: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	48,  // 200: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	49,  // 201: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	55,  // 202: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	55,  // 203: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	66,  // 204: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	80,  // 205: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	80,  // 206: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	80,  // 207: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	85,  // 208: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	85,  // 209: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	85,  // 210: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	84,  // 211: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	73,  // 212: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	75,  // 213: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	77,  // 214: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	88,  // 215: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	86,  // 216: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	87,  // 217: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	68,  // 218: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	71,  // 219: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	72,  // 220: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	80,  // 221: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	92,  // 222: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	94,  // 223: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	84,  // 224: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	96,  // 225: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	100, // 226: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	101, // 227: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	102, // 228: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	85,  // 229: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	105, // 230: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	107, // 231: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	106, // 232: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	109, // 233: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	111, // 234: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	112, // 235: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	114, // 236: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	116, // 237: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	117, // 238: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	118, // 239: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	118, // 240: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	120, // 241: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	134, // 242: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	141, // 243: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	143, // 244: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	145, // 245: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	137, // 246: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	139, // 247: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	146, // 248: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	147, // 249: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	130, // 250: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	127, // 251: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	132, // 252: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	125, // 253: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	123, // 254: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	158, // 255: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	160, // 256: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	161, // 257: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	153, // 258: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	154, // 259: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	156, // 260: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	163, // 261: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	165, // 262: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	166, // 263: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	148, // 264: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	150, // 265: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	151, // 266: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	7,   // 267: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 268: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 269: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 270: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	177, // 271: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 272: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 273: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 274: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 275: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 276: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 277: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 278: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 279: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 280: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 281: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 282: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 283: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	36,  // 284: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	40,  // 285: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 286: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	54,  // 287: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	175, // 288: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	58,  // 289: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	56,  // 290: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	21,  // 291: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	62,  // 292: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	52,  // 293: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	45,  // 294: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 295: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 296: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	175, // 297: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	50,  // 298: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	63,  // 299: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	65,  // 300: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	67,  // 301: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	81,  // 302: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	82,  // 303: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	83,  // 304: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	191, // 305: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	192, // 306: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	193, // 307: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 308: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	74,  // 309: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	76,  // 310: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	78,  // 311: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	89,  // 312: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 313: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 314: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	69,  // 315: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 316: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 317: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	91,  // 318: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	93,  // 319: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	95,  // 320: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 321: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	97,  // 322: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 323: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 324: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	103, // 325: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	198, // 326: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 327: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	108, // 328: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	198, // 329: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	110, // 330: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	199, // 331: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	113, // 332: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	115, // 333: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	199, // 334: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	199, // 335: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	119, // 336: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	202, // 337: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	121, // 338: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	135, // 339: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	142, // 340: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	144, // 341: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 342: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	138, // 343: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	140, // 344: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	147, // 345: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 346: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	131, // 347: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	128, // 348: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	133, // 349: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	126, // 350: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	124, // 351: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	159, // 352: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 353: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	162, // 354: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 355: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	155, // 356: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	157, // 357: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	164, // 358: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	167, // 359: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 360: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	149, // 361: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	21,  // 362: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	152, // 363: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	267, // [267:364] is the sub-list for method output_type
+	170, // [170:267] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -12331,37 +12822,38 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_services_proto_msgTypes[16].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[25].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[53].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[59].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[55].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[61].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[78].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[79].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[80].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[81].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[82].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[88].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[90].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[94].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[99].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[106].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[115].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[117].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[92].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[96].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[102].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[109].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[118].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[120].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[153].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[158].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[163].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   164,
+			NumMessages:   170,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

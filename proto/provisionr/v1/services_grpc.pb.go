@@ -1019,20 +1019,21 @@ var RolloutService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	MachineService_ListMachines_FullMethodName   = "/provisionr.v1.MachineService/ListMachines"
-	MachineService_GetMachine_FullMethodName     = "/provisionr.v1.MachineService/GetMachine"
-	MachineService_ListResources_FullMethodName  = "/provisionr.v1.MachineService/ListResources"
-	MachineService_DeleteMachine_FullMethodName  = "/provisionr.v1.MachineService/DeleteMachine"
-	MachineService_Exec_FullMethodName           = "/provisionr.v1.MachineService/Exec"
-	MachineService_AdoptMachine_FullMethodName   = "/provisionr.v1.MachineService/AdoptMachine"
-	MachineService_UpgradeAgents_FullMethodName  = "/provisionr.v1.MachineService/UpgradeAgents"
-	MachineService_RebootMachine_FullMethodName  = "/provisionr.v1.MachineService/RebootMachine"
-	MachineService_ReplaceMachine_FullMethodName = "/provisionr.v1.MachineService/ReplaceMachine"
-	MachineService_HoldMachine_FullMethodName    = "/provisionr.v1.MachineService/HoldMachine"
-	MachineService_RemoveMachine_FullMethodName  = "/provisionr.v1.MachineService/RemoveMachine"
-	MachineService_ExplainMachine_FullMethodName = "/provisionr.v1.MachineService/ExplainMachine"
-	MachineService_GetUserData_FullMethodName    = "/provisionr.v1.MachineService/GetUserData"
-	MachineService_GetConsole_FullMethodName     = "/provisionr.v1.MachineService/GetConsole"
+	MachineService_ListMachines_FullMethodName    = "/provisionr.v1.MachineService/ListMachines"
+	MachineService_GetMachine_FullMethodName      = "/provisionr.v1.MachineService/GetMachine"
+	MachineService_ListResources_FullMethodName   = "/provisionr.v1.MachineService/ListResources"
+	MachineService_GetMachineUsage_FullMethodName = "/provisionr.v1.MachineService/GetMachineUsage"
+	MachineService_DeleteMachine_FullMethodName   = "/provisionr.v1.MachineService/DeleteMachine"
+	MachineService_Exec_FullMethodName            = "/provisionr.v1.MachineService/Exec"
+	MachineService_AdoptMachine_FullMethodName    = "/provisionr.v1.MachineService/AdoptMachine"
+	MachineService_UpgradeAgents_FullMethodName   = "/provisionr.v1.MachineService/UpgradeAgents"
+	MachineService_RebootMachine_FullMethodName   = "/provisionr.v1.MachineService/RebootMachine"
+	MachineService_ReplaceMachine_FullMethodName  = "/provisionr.v1.MachineService/ReplaceMachine"
+	MachineService_HoldMachine_FullMethodName     = "/provisionr.v1.MachineService/HoldMachine"
+	MachineService_RemoveMachine_FullMethodName   = "/provisionr.v1.MachineService/RemoveMachine"
+	MachineService_ExplainMachine_FullMethodName  = "/provisionr.v1.MachineService/ExplainMachine"
+	MachineService_GetUserData_FullMethodName     = "/provisionr.v1.MachineService/GetUserData"
+	MachineService_GetConsole_FullMethodName      = "/provisionr.v1.MachineService/GetConsole"
 )
 
 // MachineServiceClient is the client API for MachineService service.
@@ -1046,6 +1047,8 @@ type MachineServiceClient interface {
 	GetMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*Machine, error)
 	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
 	ListResources(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error)
+	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+	GetMachineUsage(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineUsage, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(ctx context.Context, in *DeleteMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1105,6 +1108,16 @@ func (c *machineServiceClient) ListResources(ctx context.Context, in *GetMachine
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListResourcesResponse)
 	err := c.cc.Invoke(ctx, MachineService_ListResources_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) GetMachineUsage(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineUsage, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MachineUsage)
+	err := c.cc.Invoke(ctx, MachineService_GetMachineUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1250,6 +1263,8 @@ type MachineServiceServer interface {
 	GetMachine(context.Context, *GetMachineRequest) (*Machine, error)
 	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
 	ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error)
+	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+	GetMachineUsage(context.Context, *GetMachineRequest) (*MachineUsage, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1293,6 +1308,9 @@ func (UnimplementedMachineServiceServer) GetMachine(context.Context, *GetMachine
 }
 func (UnimplementedMachineServiceServer) ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListResources not implemented")
+}
+func (UnimplementedMachineServiceServer) GetMachineUsage(context.Context, *GetMachineRequest) (*MachineUsage, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMachineUsage not implemented")
 }
 func (UnimplementedMachineServiceServer) DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteMachine not implemented")
@@ -1398,6 +1416,24 @@ func _MachineService_ListResources_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MachineServiceServer).ListResources(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_GetMachineUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).GetMachineUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_GetMachineUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).GetMachineUsage(ctx, req.(*GetMachineRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1604,6 +1640,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListResources",
 			Handler:    _MachineService_ListResources_Handler,
+		},
+		{
+			MethodName: "GetMachineUsage",
+			Handler:    _MachineService_GetMachineUsage_Handler,
 		},
 		{
 			MethodName: "DeleteMachine",
@@ -4142,6 +4182,7 @@ const (
 	AccessService_DeleteToken_FullMethodName       = "/provisionr.v1.AccessService/DeleteToken"
 	AccessService_GetSession_FullMethodName        = "/provisionr.v1.AccessService/GetSession"
 	AccessService_EndSession_FullMethodName        = "/provisionr.v1.AccessService/EndSession"
+	AccessService_CreateSignInLink_FullMethodName  = "/provisionr.v1.AccessService/CreateSignInLink"
 )
 
 // AccessServiceClient is the client API for AccessService service.
@@ -4169,6 +4210,8 @@ type AccessServiceClient interface {
 	GetSession(ctx context.Context, in *GetSessionRequest, opts ...grpc.CallOption) (*GetSessionResponse, error)
 	// EndSession signs the caller out. It fails unless the credential was created by signing in.
 	EndSession(ctx context.Context, in *EndSessionRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// CreateSignInLink returns a link that signs a browser in to the console with the caller's rights. It works once, within a minute.
+	CreateSignInLink(ctx context.Context, in *CreateSignInLinkRequest, opts ...grpc.CallOption) (*CreateSignInLinkResponse, error)
 }
 
 type accessServiceClient struct {
@@ -4289,6 +4332,16 @@ func (c *accessServiceClient) EndSession(ctx context.Context, in *EndSessionRequ
 	return out, nil
 }
 
+func (c *accessServiceClient) CreateSignInLink(ctx context.Context, in *CreateSignInLinkRequest, opts ...grpc.CallOption) (*CreateSignInLinkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateSignInLinkResponse)
+	err := c.cc.Invoke(ctx, AccessService_CreateSignInLink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServiceServer is the server API for AccessService service.
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
@@ -4314,6 +4367,8 @@ type AccessServiceServer interface {
 	GetSession(context.Context, *GetSessionRequest) (*GetSessionResponse, error)
 	// EndSession signs the caller out. It fails unless the credential was created by signing in.
 	EndSession(context.Context, *EndSessionRequest) (*WriteResponse, error)
+	// CreateSignInLink returns a link that signs a browser in to the console with the caller's rights. It works once, within a minute.
+	CreateSignInLink(context.Context, *CreateSignInLinkRequest) (*CreateSignInLinkResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }
 
@@ -4356,6 +4411,9 @@ func (UnimplementedAccessServiceServer) GetSession(context.Context, *GetSessionR
 }
 func (UnimplementedAccessServiceServer) EndSession(context.Context, *EndSessionRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndSession not implemented")
+}
+func (UnimplementedAccessServiceServer) CreateSignInLink(context.Context, *CreateSignInLinkRequest) (*CreateSignInLinkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateSignInLink not implemented")
 }
 func (UnimplementedAccessServiceServer) mustEmbedUnimplementedAccessServiceServer() {}
 func (UnimplementedAccessServiceServer) testEmbeddedByValue()                       {}
@@ -4576,6 +4634,24 @@ func _AccessService_EndSession_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_CreateSignInLink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateSignInLinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).CreateSignInLink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_CreateSignInLink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).CreateSignInLink(ctx, req.(*CreateSignInLinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AccessService_ServiceDesc is the grpc.ServiceDesc for AccessService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -4626,6 +4702,10 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EndSession",
 			Handler:    _AccessService_EndSession_Handler,
+		},
+		{
+			MethodName: "CreateSignInLink",
+			Handler:    _AccessService_CreateSignInLink_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -274,6 +274,7 @@ type Command struct {
 	//	*Command_HoldMachine
 	//	*Command_SteerWorkflow
 	//	*Command_RecordProven
+	//	*Command_RecordOutage
 	//	*Command_RecordGrowth
 	//	*Command_AbortCopy
 	//	*Command_ReleaseDisks
@@ -801,6 +802,15 @@ func (x *Command) GetRecordProven() *RecordProven {
 	return nil
 }
 
+func (x *Command) GetRecordOutage() *RecordOutage {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordOutage); ok {
+			return x.RecordOutage
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetRecordGrowth() *RecordGrowth {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordGrowth); ok {
@@ -1067,6 +1077,10 @@ type Command_RecordProven struct {
 	RecordProven *RecordProven `protobuf:"bytes,84,opt,name=record_proven,json=recordProven,proto3,oneof"`
 }
 
+type Command_RecordOutage struct {
+	RecordOutage *RecordOutage `protobuf:"bytes,85,opt,name=record_outage,json=recordOutage,proto3,oneof"`
+}
+
 type Command_RecordGrowth struct {
 	RecordGrowth *RecordGrowth `protobuf:"bytes,150,opt,name=record_growth,json=recordGrowth,proto3,oneof"`
 }
@@ -1188,6 +1202,8 @@ func (*Command_HoldMachine) isCommand_Kind() {}
 func (*Command_SteerWorkflow) isCommand_Kind() {}
 
 func (*Command_RecordProven) isCommand_Kind() {}
+
+func (*Command_RecordOutage) isCommand_Kind() {}
 
 func (*Command_RecordGrowth) isCommand_Kind() {}
 
@@ -1665,6 +1681,60 @@ func (x *RecordAccount) GetHasMachines() bool {
 	return false
 }
 
+// RecordOutage records that a provider has stopped answering, or answers again.
+type RecordOutage struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	// Replaces the provider's last outage.
+	Outage        *v1.ProviderOutage `protobuf:"bytes,2,opt,name=outage,proto3" json:"outage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordOutage) Reset() {
+	*x = RecordOutage{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordOutage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordOutage) ProtoMessage() {}
+
+func (x *RecordOutage) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordOutage.ProtoReflect.Descriptor instead.
+func (*RecordOutage) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RecordOutage) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *RecordOutage) GetOutage() *v1.ProviderOutage {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
+}
+
 // PinImage stores the image for one selector of a pool.
 type PinImage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1680,7 +1750,7 @@ type PinImage struct {
 
 func (x *PinImage) Reset() {
 	*x = PinImage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1762,7 @@ func (x *PinImage) String() string {
 func (*PinImage) ProtoMessage() {}
 
 func (x *PinImage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +1775,7 @@ func (x *PinImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinImage.ProtoReflect.Descriptor instead.
 func (*PinImage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PinImage) GetPool() string {
@@ -1743,14 +1813,18 @@ type ApplyObjects struct {
 	Objects []*v1.Object           `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	Uids    []string               `protobuf:"bytes,2,rep,name=uids,proto3" json:"uids,omitempty"`
 	// Set if the only object is a pool that is being rolled back.
-	Undo          *v1.Undo `protobuf:"bytes,3,opt,name=undo,proto3" json:"undo,omitempty"`
+	Undo *v1.Undo `protobuf:"bytes,3,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The name of the sign-in link that the only object, a session, is exchanged for. The command deletes it, and fails without it.
+	SpentLink string `protobuf:"bytes,9,opt,name=spent_link,json=spentLink,proto3" json:"spent_link,omitempty"`
+	// The tool and file of pools among the objects, by name. Other pools keep their origin.
+	Origins       map[string]*v1.Origin `protobuf:"bytes,4,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyObjects) Reset() {
 	*x = ApplyObjects{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1836,7 @@ func (x *ApplyObjects) String() string {
 func (*ApplyObjects) ProtoMessage() {}
 
 func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1849,7 @@ func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjects.ProtoReflect.Descriptor instead.
 func (*ApplyObjects) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ApplyObjects) GetObjects() []*v1.Object {
@@ -1799,6 +1873,20 @@ func (x *ApplyObjects) GetUndo() *v1.Undo {
 	return nil
 }
 
+func (x *ApplyObjects) GetSpentLink() string {
+	if x != nil {
+		return x.SpentLink
+	}
+	return ""
+}
+
+func (x *ApplyObjects) GetOrigins() map[string]*v1.Origin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
 type DeleteObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lower-case plural kind, for example pools. Pools and machines are marked for deletion; other objects are removed
@@ -1811,7 +1899,7 @@ type DeleteObject struct {
 
 func (x *DeleteObject) Reset() {
 	*x = DeleteObject{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1911,7 @@ func (x *DeleteObject) String() string {
 func (*DeleteObject) ProtoMessage() {}
 
 func (x *DeleteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1924,7 @@ func (x *DeleteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObject.ProtoReflect.Descriptor instead.
 func (*DeleteObject) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteObject) GetKind() string {
@@ -1863,7 +1951,7 @@ type ScalePool struct {
 
 func (x *ScalePool) Reset() {
 	*x = ScalePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +1963,7 @@ func (x *ScalePool) String() string {
 func (*ScalePool) ProtoMessage() {}
 
 func (x *ScalePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +1976,7 @@ func (x *ScalePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePool.ProtoReflect.Descriptor instead.
 func (*ScalePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScalePool) GetName() string {
@@ -1921,7 +2009,7 @@ type CreateMachine struct {
 
 func (x *CreateMachine) Reset() {
 	*x = CreateMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2021,7 @@ func (x *CreateMachine) String() string {
 func (*CreateMachine) ProtoMessage() {}
 
 func (x *CreateMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2034,7 @@ func (x *CreateMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMachine.ProtoReflect.Descriptor instead.
 func (*CreateMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateMachine) GetId() string {
@@ -2000,7 +2088,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2100,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2113,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HandOver) GetSlot() string {
@@ -2075,7 +2163,7 @@ type AbortCopy struct {
 
 func (x *AbortCopy) Reset() {
 	*x = AbortCopy{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2175,7 @@ func (x *AbortCopy) String() string {
 func (*AbortCopy) ProtoMessage() {}
 
 func (x *AbortCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2188,7 @@ func (x *AbortCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCopy.ProtoReflect.Descriptor instead.
 func (*AbortCopy) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AbortCopy) GetId() string {
@@ -2128,7 +2216,7 @@ type ReleaseDisks struct {
 
 func (x *ReleaseDisks) Reset() {
 	*x = ReleaseDisks{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2228,7 @@ func (x *ReleaseDisks) String() string {
 func (*ReleaseDisks) ProtoMessage() {}
 
 func (x *ReleaseDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2241,7 @@ func (x *ReleaseDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseDisks.ProtoReflect.Descriptor instead.
 func (*ReleaseDisks) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReleaseDisks) GetSlot() string {
@@ -2185,7 +2273,7 @@ type DiskHome struct {
 
 func (x *DiskHome) Reset() {
 	*x = DiskHome{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2285,7 @@ func (x *DiskHome) String() string {
 func (*DiskHome) ProtoMessage() {}
 
 func (x *DiskHome) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2298,7 @@ func (x *DiskHome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskHome.ProtoReflect.Descriptor instead.
 func (*DiskHome) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiskHome) GetSlot() string {
@@ -2252,7 +2340,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2352,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2365,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -2307,7 +2395,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2407,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2420,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -2369,7 +2457,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2469,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2482,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -2429,7 +2517,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2529,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2542,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -2485,7 +2573,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2585,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2598,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -2546,7 +2634,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2558,7 +2646,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2571,7 +2659,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -2607,7 +2695,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2707,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2720,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *EndTurn) GetId() string {
@@ -2681,7 +2769,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2781,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2794,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -2798,7 +2886,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2898,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2911,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -2857,7 +2945,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2957,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2970,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -2930,7 +3018,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3030,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3043,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -2976,7 +3064,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3076,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3089,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -3026,7 +3114,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3126,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3139,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -3099,7 +3187,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3199,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3212,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -3149,7 +3237,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3249,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3262,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -3219,7 +3307,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3319,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3332,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -3289,7 +3377,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3389,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3402,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -3367,7 +3455,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +3467,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +3480,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -3471,7 +3559,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3571,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3584,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -3532,7 +3620,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3632,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3645,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -3592,7 +3680,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3692,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3705,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -3668,7 +3756,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3768,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3781,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetPhase) GetId() string {
@@ -3837,7 +3925,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3937,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3950,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -3906,7 +3994,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4006,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4019,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BindKey) GetId() string {
@@ -3972,7 +4060,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4072,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4085,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Quarantine) GetId() string {
@@ -4024,7 +4112,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4124,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4137,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -4083,7 +4171,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4183,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4196,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -4162,7 +4250,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4262,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4275,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -4218,7 +4306,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4230,7 +4318,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4243,7 +4331,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Authority) GetId() string {
@@ -4297,7 +4385,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4309,7 +4397,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4322,7 +4410,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -4350,7 +4438,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4450,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4463,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -4426,7 +4514,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4526,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4539,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -4485,7 +4573,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4585,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4598,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -4531,7 +4619,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4631,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4644,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -4579,7 +4667,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4679,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4692,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -4642,7 +4730,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4742,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4755,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -4711,7 +4799,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4811,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4824,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4776,7 +4864,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4788,7 +4876,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4801,7 +4889,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -4822,7 +4910,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +4922,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +4935,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -4880,7 +4968,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4892,7 +4980,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4905,7 +4993,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -4929,7 +5017,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5029,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5042,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Revocation) GetId() string {
@@ -4987,7 +5075,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4999,7 +5087,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5012,7 +5100,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -5033,7 +5121,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5133,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5146,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -5085,7 +5173,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5097,7 +5185,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5110,7 +5198,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -5156,7 +5244,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5256,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5269,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Bake) GetId() string {
@@ -5301,7 +5389,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5401,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5414,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -5354,7 +5442,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5366,7 +5454,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5379,7 +5467,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BootStage) GetId() string {
@@ -5420,7 +5508,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5520,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5533,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -5650,7 +5738,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5662,7 +5750,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5675,7 +5763,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5708,7 +5796,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5720,7 +5808,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5733,7 +5821,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -5811,7 +5899,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xbe \n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x85!\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -5879,7 +5967,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12S\n" +
 	"\fhold_machine\x18R \x01(\v2\x17.raftlog.v1.HoldMachineB\x15\xb0\xed\x18\x06\xea\xf1\x18\rmachines/{id}H\x00R\vholdMachine\x12`\n" +
 	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x1c\xb0\xed\x18\x06\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12E\n" +
-	"\rrecord_proven\x18T \x01(\v2\x18.raftlog.v1.RecordProvenB\x04\xb0\xed\x18\x06H\x00R\frecordProven\x12F\n" +
+	"\rrecord_proven\x18T \x01(\v2\x18.raftlog.v1.RecordProvenB\x04\xb0\xed\x18\x06H\x00R\frecordProven\x12E\n" +
+	"\rrecord_outage\x18U \x01(\v2\x18.raftlog.v1.RecordOutageB\x04\xb0\xed\x18\x06H\x00R\frecordOutage\x12F\n" +
 	"\rrecord_growth\x18\x96\x01 \x01(\v2\x18.raftlog.v1.RecordGrowthB\x04\xb0\xed\x18\x06H\x00R\frecordGrowth\x12=\n" +
 	"\n" +
 	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyB\x04\xb0\xed\x18\x06H\x00R\tabortCopy\x12F\n" +
@@ -5918,16 +6007,25 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\rRecordAccount\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x18\n" +
 	"\aaccount\x18\x02 \x01(\tR\aaccount\x12!\n" +
-	"\fhas_machines\x18\x03 \x01(\bR\vhasMachines\"\x80\x01\n" +
+	"\fhas_machines\x18\x03 \x01(\bR\vhasMachines\"a\n" +
+	"\fRecordOutage\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x125\n" +
+	"\x06outage\x18\x02 \x01(\v2\x1d.provisionr.v1.ProviderOutageR\x06outage\"\x80\x01\n" +
 	"\bPinImage\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x120\n" +
 	"\x05image\x18\x02 \x01(\v2\x1a.provisionr.v1.PinnedImageR\x05image\x12\x1a\n" +
 	"\breplaces\x18\x03 \x01(\tR\breplaces\x12\x12\n" +
-	"\x04gone\x18\x04 \x01(\tR\x04gone\"\x82\x01\n" +
+	"\x04gone\x18\x04 \x01(\tR\x04gone\"\xc1\x02\n" +
 	"\fApplyObjects\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\x12\x12\n" +
 	"\x04uids\x18\x02 \x03(\tR\x04uids\x12-\n" +
-	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\"6\n" +
+	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12#\n" +
+	"\n" +
+	"spent_link\x18\t \x01(\tB\x04\xb0\xed\x18\x06R\tspentLink\x12E\n" +
+	"\aorigins\x18\x04 \x03(\v2%.raftlog.v1.ApplyObjects.OriginsEntryB\x04\xb0\xed\x18\x06R\aorigins\x1aQ\n" +
+	"\fOriginsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\"6\n" +
 	"\fDeleteObject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"3\n" +
@@ -6268,7 +6366,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -6282,236 +6380,244 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*InitializeService)(nil),         // 9: raftlog.v1.InitializeService
 	(*LoseMachines)(nil),              // 10: raftlog.v1.LoseMachines
 	(*RecordAccount)(nil),             // 11: raftlog.v1.RecordAccount
-	(*PinImage)(nil),                  // 12: raftlog.v1.PinImage
-	(*ApplyObjects)(nil),              // 13: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),              // 14: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),                 // 15: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),             // 16: raftlog.v1.CreateMachine
-	(*HandOver)(nil),                  // 17: raftlog.v1.HandOver
-	(*AbortCopy)(nil),                 // 18: raftlog.v1.AbortCopy
-	(*ReleaseDisks)(nil),              // 19: raftlog.v1.ReleaseDisks
-	(*DiskHome)(nil),                  // 20: raftlog.v1.DiskHome
-	(*RecordNotice)(nil),              // 21: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 22: raftlog.v1.RecordRestart
-	(*RecordGrowth)(nil),              // 23: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 24: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 25: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 26: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 27: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 28: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 29: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 30: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 31: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 32: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 33: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 34: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 35: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 36: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 37: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 38: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 39: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 40: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 41: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 42: raftlog.v1.SetPhase
-	(*RecordProven)(nil),              // 43: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 44: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 45: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 46: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 47: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 48: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 49: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 50: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 51: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 52: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 53: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 54: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 55: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 56: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 57: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 58: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 59: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 60: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 61: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 62: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 63: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 64: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 65: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 66: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 67: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 68: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 69: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 70: raftlog.v1.AppliedRequest
-	nil,                               // 71: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 72: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 73: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 74: provisionr.v1.Caller
-	(*v1.Version)(nil),                // 75: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 76: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 77: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 78: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 79: provisionr.v1.Member
-	(*v1.PinnedImage)(nil),            // 80: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 81: provisionr.v1.Undo
-	(*v1.Notice)(nil),                 // 82: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 83: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 84: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 85: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 86: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 87: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 88: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 89: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 90: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 91: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 92: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 93: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 94: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 95: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 96: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 97: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 98: provisionr.v1.ZoneKey
-	(*v1.JobStatus)(nil),              // 99: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 100: google.protobuf.FieldOptions
+	(*RecordOutage)(nil),              // 12: raftlog.v1.RecordOutage
+	(*PinImage)(nil),                  // 13: raftlog.v1.PinImage
+	(*ApplyObjects)(nil),              // 14: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),              // 15: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),                 // 16: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),             // 17: raftlog.v1.CreateMachine
+	(*HandOver)(nil),                  // 18: raftlog.v1.HandOver
+	(*AbortCopy)(nil),                 // 19: raftlog.v1.AbortCopy
+	(*ReleaseDisks)(nil),              // 20: raftlog.v1.ReleaseDisks
+	(*DiskHome)(nil),                  // 21: raftlog.v1.DiskHome
+	(*RecordNotice)(nil),              // 22: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 23: raftlog.v1.RecordRestart
+	(*RecordGrowth)(nil),              // 24: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 25: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 26: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 27: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 28: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 29: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 30: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 31: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 32: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 33: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 34: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 35: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 36: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 37: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 38: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 39: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 40: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 41: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 42: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 43: raftlog.v1.SetPhase
+	(*RecordProven)(nil),              // 44: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 45: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 46: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 47: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 48: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 49: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 50: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 51: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 52: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 53: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 54: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 55: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 56: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 57: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 58: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 59: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 60: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 61: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 62: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 63: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 64: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 65: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 66: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 67: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 68: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 69: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 70: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 71: raftlog.v1.AppliedRequest
+	nil,                               // 72: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 73: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 74: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 75: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 76: provisionr.v1.Caller
+	(*v1.Version)(nil),                // 77: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 78: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 79: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 80: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 81: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 82: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 83: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 84: provisionr.v1.Undo
+	(*v1.Notice)(nil),                 // 85: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 86: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 87: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 88: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 89: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 90: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 91: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 92: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 93: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 94: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 95: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 96: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 97: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 98: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 99: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 100: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 101: provisionr.v1.ZoneKey
+	(*v1.Origin)(nil),                 // 102: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 103: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 104: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	73,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	74,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	75,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	76,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	6,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	7,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
 	8,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	13,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	14,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	15,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	16,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	41,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	42,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	44,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	45,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	46,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	47,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	48,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	50,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	52,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	58,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	59,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	60,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	63,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	64,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	67,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	17,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	21,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	24,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	55,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	56,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	53,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	54,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	14,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	15,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	16,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	17,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	42,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	43,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	45,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	46,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	47,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	48,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	49,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	51,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	53,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	59,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	60,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	61,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	64,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	65,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	68,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	18,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	22,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	25,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	56,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	57,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	54,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	55,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	10,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	25,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	26,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	27,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	28,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	22,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	29,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	31,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	26,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	27,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	28,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	29,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	23,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	30,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	32,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
 	9,   // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	62,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	63,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
 	5,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	35,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	38,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	39,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	40,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	37,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	32,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	33,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	34,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	36,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	39,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	40,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	41,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	38,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	33,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	34,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	35,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
 	11,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	12,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	30,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	36,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	43,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	23,  // 57: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	18,  // 58: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	19,  // 59: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	66,  // 60: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	4,   // 61: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	75,  // 62: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	76,  // 63: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	77,  // 64: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	78,  // 65: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	79,  // 66: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	80,  // 67: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	78,  // 68: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	81,  // 69: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	82,  // 70: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	73,  // 71: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	73,  // 72: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	83,  // 73: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	84,  // 74: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	73,  // 75: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	71,  // 76: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	85,  // 77: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	86,  // 78: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	87,  // 79: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	73,  // 80: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	73,  // 81: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	88,  // 82: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	89,  // 83: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	90,  // 84: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	91,  // 85: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	92,  // 86: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	73,  // 87: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	93,  // 88: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	93,  // 89: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	73,  // 90: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	94,  // 91: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	73,  // 92: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	83,  // 93: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	83,  // 94: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	95,  // 95: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	96,  // 96: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	90,  // 97: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	97,  // 98: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	73,  // 99: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	90,  // 100: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	73,  // 101: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	49,  // 102: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	72,  // 103: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	51,  // 104: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	87,  // 105: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	98,  // 106: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	98,  // 107: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	87,  // 108: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	73,  // 109: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	73,  // 110: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	57,  // 111: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	73,  // 112: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	61,  // 113: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 114: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	73,  // 115: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	73,  // 116: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	92,  // 117: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	65,  // 118: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	69,  // 119: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	77,  // 120: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	78,  // 121: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	96,  // 122: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	49,  // 123: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	51,  // 124: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	57,  // 125: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	70,  // 126: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	61,  // 127: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	20,  // 128: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	65,  // 129: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	75,  // 130: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	75,  // 131: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	99,  // 132: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	100, // 133: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	133, // [133:134] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	13,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	31,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	37,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	44,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	12,  // 57: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	24,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	19,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	20,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	67,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	4,   // 62: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	77,  // 63: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	78,  // 64: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	79,  // 65: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	80,  // 66: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	81,  // 67: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	82,  // 68: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	83,  // 69: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	80,  // 70: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	84,  // 71: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	72,  // 72: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	85,  // 73: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	75,  // 74: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	75,  // 75: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	86,  // 76: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	87,  // 77: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	75,  // 78: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	73,  // 79: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	88,  // 80: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	89,  // 81: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	90,  // 82: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	75,  // 83: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	75,  // 84: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	91,  // 85: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	92,  // 86: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	93,  // 87: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	94,  // 88: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	95,  // 89: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	75,  // 90: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	96,  // 91: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	96,  // 92: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	75,  // 93: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	97,  // 94: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	75,  // 95: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	86,  // 96: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	86,  // 97: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	98,  // 98: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	99,  // 99: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	93,  // 100: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	100, // 101: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	75,  // 102: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	93,  // 103: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	75,  // 104: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	50,  // 105: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	74,  // 106: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	52,  // 107: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	90,  // 108: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	101, // 109: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	101, // 110: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	90,  // 111: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	75,  // 112: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	75,  // 113: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	58,  // 114: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	75,  // 115: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	62,  // 116: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 117: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	75,  // 118: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	75,  // 119: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	95,  // 120: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	66,  // 121: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	70,  // 122: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	79,  // 123: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	80,  // 124: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	99,  // 125: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	50,  // 126: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	52,  // 127: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	58,  // 128: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	71,  // 129: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	62,  // 130: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	21,  // 131: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	66,  // 132: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	77,  // 133: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	77,  // 134: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	102, // 135: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	103, // 136: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	104, // 137: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	138, // [138:138] is the sub-list for method output_type
+	138, // [138:138] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	137, // [137:138] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -6573,14 +6679,15 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_HoldMachine)(nil),
 		(*Command_SteerWorkflow)(nil),
 		(*Command_RecordProven)(nil),
+		(*Command_RecordOutage)(nil),
 		(*Command_RecordGrowth)(nil),
 		(*Command_AbortCopy)(nil),
 		(*Command_ReleaseDisks)(nil),
 		(*Command_RecordBake)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[67].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[68].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -6600,7 +6707,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   72,
+			NumMessages:   74,
 			NumExtensions: 1,
 			NumServices:   0,
 		},
