@@ -1,0 +1,148 @@
+// Package examples holds the manifests that come with the command line and the console, and adapts them to a name and a provider.
+//
+// It edits their text, so that comments and layout stay. The files therefore keep to one layout, which the tests hold: objects are
+// separated by "---", and a pool's provider and operating system take one line each.
+package examples
+
+import (
+	"cmp"
+	"embed"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+//go:embed *.yaml
+var files embed.FS
+
+// Recipe is a manifest to start from.
+type Recipe struct {
+	Name string
+	// Pool is the name of its main pool.
+	Pool        string
+	Description string
+}
+
+// Recipes lists the recipes. The first is the commented starter.
+func Recipes() []Recipe {
+	return []Recipe{
+		{"starter", "app", "A small pool with comments that explain each part"},
+		{"web", "web", "Two nginx servers that each serve their own name"},
+		{"loadbalancer", "lb", "Two HAProxy machines that share an address, in front of web servers"},
+		{"database", "database", "One PostgreSQL server with a database, TLS and a nightly dump"},
+		{"postgresql", "postgres", "PostgreSQL with a streaming standby, on disks that outlive the machines"},
+		{"mariadb", "maria", "One MariaDB server with a database and a nightly dump"},
+		{"redis", "redis", "Redis with Sentinel: a primary and two replicas that fail over"},
+		{"zookeeper", "zk", "A ZooKeeper ensemble of three"},
+		{"kafka", "kafka", "Kafka with KRaft on three machines"},
+		{"cassandra", "cassandra", "A Cassandra ring of three nodes"},
+		{"hadoop", "hadoop", "HDFS and YARN on a master and three workers"},
+		{"spark", "spark", "Spark in standalone mode, on the HDFS of the recipe hadoop"},
+		{"jenkins", "jenkins", "A Jenkins controller, and agents that follow its queue (never run)"},
+		{"hardening", "hardened", "A hardened base for other pools to extend"},
+	}
+}
+
+// Find returns the recipe of a name.
+func Find(name string) (Recipe, error) {
+	var names []string
+	for _, r := range Recipes() {
+		if r.Name == name {
+			return r, nil
+		}
+		names = append(names, r.Name)
+	}
+	return Recipe{}, errs.New(errs.NotFound, "there is no recipe %q", name).WithHint("the recipes are %s", strings.Join(names, ", "))
+}
+
+// Options adapt a recipe.
+type Options struct {
+	// Pool is the name of the main pool, and the prefix of the others. Default: the recipe's own.
+	Pool string
+	// Provider is an existing provider for the pools.
+	Provider *provisionrv1.Provider
+	// Kind, one of [Kinds], adds a Provider of that name and its Network, unless Provider is set. Default: local, which adds nothing.
+	Kind string
+	// File is what the commands in the comments call the manifest. Default: the pool's name and .yaml.
+	File string
+}
+
+// poolName leaves room for the suffixes of a recipe's other pools and of their machines.
+var poolName = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$`)
+
+// Text returns the manifest of a recipe.
+func Text(recipe string, o Options) (string, error) {
+	r, err := Find(recipe)
+	if err != nil {
+		return "", err
+	}
+	name := cmp.Or(o.Pool, r.Pool)
+	if !poolName.MatchString(name) {
+		return "", errs.New(errs.Invalid, "cannot name a pool %q", name).
+			WithHint("use up to 40 lower-case letters, digits and hyphens, beginning with a letter, for example web-eu")
+	}
+	at, err := placeFor(o)
+	if err != nil {
+		return "", err
+	}
+	header, objects := read(r.Name)
+	for i, object := range objects {
+		objects[i] = at.adapt(object)
+	}
+	body := rename(strings.Join(objects, separator), r.Pool, name)
+	header = strings.NewReplacer("examples/"+r.Name+".yaml", cmp.Or(o.File, name+".yaml"), "examples/", "", "docs/", manual).Replace(header)
+	if name != r.Pool {
+		header = strings.NewReplacer("//"+r.Pool+".", "//"+name+".", "extends: "+r.Pool, "extends: "+name).Replace(header)
+	}
+	return header + at.objects + body, nil
+}
+
+const (
+	separator = "---\n"
+	// manual is where a reader without a checkout finds docs/.
+	manual = "https://github.com/provisionr/provisionr/blob/main/docs/"
+)
+
+// read returns the opening comment and the objects of an embedded file.
+func read(name string) (header string, objects []string) {
+	data, _ := files.ReadFile(name + ".yaml") // The tests read every name that gets here.
+	text := string(data)
+	start := strings.Index(text, "apiVersion:")
+	return text[:start], strings.Split(text[start:], separator)
+}
+
+var (
+	objectName = regexp.MustCompile(`(?m)^metadata:(?: \{|\n  )name: ([-a-z0-9]+)`)
+	alias      = regexp.MustCompile(`(?m)^  aliases: \[([-a-z0-9]+)\]`)
+	// mentions are the ways in which a recipe refers to its objects: by a field, by a pool's first machine and by its DNS name. Packages,
+	// users and units often have a pool's name too, and must keep it.
+	mentions = []*regexp.Regexp{
+		objectName, alias,
+		regexp.MustCompile(`\b(?:extends|pool): ?([-a-z0-9]+)`),
+		regexp.MustCompile(`([-a-z0-9]+)-1\b`),
+		regexp.MustCompile(`([-a-z0-9]+)\.\{\{ \.Pool\.Domain`),
+	}
+)
+
+// rename gives the main pool a new name, and makes it the prefix of the other names, so that two copies of a recipe can coexist.
+func rename(text, main, name string) string {
+	if name == main {
+		return text
+	}
+	renamed := map[string]string{}
+	for _, m := range slices.Concat(objectName.FindAllStringSubmatch(text, -1), alias.FindAllStringSubmatch(text, -1)) {
+		renamed[m[1]] = name + "-" + strings.TrimPrefix(m[1], main+"-")
+	}
+	renamed[main] = name
+	for _, mention := range mentions {
+		for _, at := range slices.Backward(mention.FindAllStringSubmatchIndex(text, -1)) {
+			if to, ok := renamed[text[at[2]:at[3]]]; ok {
+				text = text[:at[2]] + to + text[at[3]:]
+			}
+		}
+	}
+	return text
+}

@@ -1,0 +1,113 @@
+package examples_test
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/examples"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// existing returns a provider of every kind that the API has.
+func existing() (providers []*provisionrv1.Provider) {
+	fields := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
+	for i := range fields.Len() {
+		p := &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "our-" + string(fields.Get(i).Name())}, Spec: &provisionrv1.ProviderSpec{}}
+		p.Spec.ProtoReflect().Mutable(fields.Get(i))
+		providers = append(providers, p)
+	}
+	return providers
+}
+
+// valid returns a recipe's text and objects, checked as in a cluster that has only the provider of the options, or local.
+func valid(t *testing.T, recipe string, o examples.Options) (string, []*provisionrv1.Object) {
+	t.Helper()
+	text, err := examples.Text(recipe, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	provider := func(name string) *provisionrv1.Provider {
+		if name == "local" {
+			return existing()[0]
+		}
+		return o.Provider
+	}
+	objects, err := spec.ParseAll([]spec.Source{{Name: recipe, Data: []byte(text)}}, spec.Options{
+		Provider: provider,
+		Known:    func(kind, name string) bool { return kind != "Pool" || recipe == "spark" && name == "hadoop-master" },
+		Warn: func(p spec.Problem) {
+			t.Errorf("%s on %s%s: warning: %v", recipe, o.Kind, spec.ProviderKind(o.Provider), p)
+		},
+	})
+	if err != nil {
+		t.Errorf("%s on %s%s: %v", recipe, o.Kind, spec.ProviderKind(o.Provider), err)
+	}
+	return text, objects
+}
+
+func TestEveryRecipeIsValidOnEveryProvider(t *testing.T) {
+	places := map[string]examples.Options{}
+	for _, kind := range examples.Kinds() {
+		places[kind] = examples.Options{Kind: kind}
+	}
+	for _, p := range existing() {
+		places[p.GetMetadata().GetName()] = examples.Options{Provider: p}
+	}
+	for _, r := range examples.Recipes() {
+		for name, o := range places {
+			_, objects := valid(t, r.Name, o)
+			for _, object := range objects {
+				if pool := object.GetPool(); pool != nil && spec.Providers(pool.GetSpec())[0] != name {
+					t.Errorf("%s: pool %s is on %v, want %s", r.Name, spec.Name(object), spec.Providers(pool.GetSpec()), name)
+				}
+				if object.GetProvider() != nil && o.Provider != nil {
+					t.Errorf("%s would overwrite the provider %s", r.Name, name)
+				}
+			}
+		}
+	}
+}
+
+func TestARenamedRecipeLeavesTheOriginalAlone(t *testing.T) {
+	for _, r := range examples.Recipes() {
+		original, before := valid(t, r.Name, examples.Options{})
+		text, after := valid(t, r.Name, examples.Options{Pool: "other"})
+		for i, object := range after {
+			old := spec.Name(before[i])
+			for _, name := range append(object.GetPool().GetSpec().GetAliases(), spec.Name(object)) {
+				if !strings.HasPrefix(name, "other") || (name == "other") != (old == r.Pool && name == spec.Name(object)) {
+					t.Errorf("%s: %s became %s", r.Name, old, name)
+				}
+			}
+			if left := regexp.MustCompile(`.*[^-\w](` + old + `(-\d\b[^.]|-\d\.[{$]|\.\{\{)|pool: ?` + old + `\b).*`).FindString(text); left != "" {
+				t.Errorf("%s still refers to %s: %s", r.Name, old, left)
+			}
+		}
+		if got, want := strings.Count(text, "#"), strings.Count(original, "#"); got != want || strings.Contains(text, "examples/") {
+			t.Errorf("%s has %d comments, want %d, and none about a checkout:\n%s", r.Name, got, want, text)
+		}
+	}
+}
+
+func TestPlaceholdersAreMarked(t *testing.T) {
+	placeholder := regexp.MustCompile(`example\.com|my-?(project|cloud)|0000-|192\.0\.2\.|region:`)
+	for _, kind := range examples.Kinds() {
+		text, _ := valid(t, "starter", examples.Options{Kind: kind})
+		for line := range strings.Lines(text) {
+			if placeholder.MatchString(line) && !strings.Contains(line, "# "+examples.FillIn) {
+				t.Errorf("%s: not marked: %s", kind, line)
+			}
+		}
+	}
+}
+
+func TestBadChoicesGetAHint(t *testing.T) {
+	for recipe, o := range map[string]examples.Options{"aws": {}, "web": {Kind: "amazon"}, "redis": {Pool: "a\nkind: User"}} {
+		if _, err := examples.Text(recipe, o); errs.HintOf(err) == "" {
+			t.Errorf("%s with %+v: got %v, want an error with a hint", recipe, o, err)
+		}
+	}
+}
