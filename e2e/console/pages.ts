@@ -11,6 +11,8 @@ export interface Question {
 /** Each page of the scene by its path, with the question that it answers. */
 export const pages: Record<string, Question> = {
   "/": { question: "What needs me now?", clicks: [], answer: /compact-1 needs approval.*rollout of web is waiting.*zk-2 fails a proof/s },
+  "/pools": { question: "Which pools are there?", clicks: ["Pools"], answer: /db\s+ready\s+\d+ of \d+.*zk\s+degraded/s },
+  "/machines": { question: "Which machines are not ready?", clicks: ["Machines"], answer: /1 degraded.*zk-2\s+zk\s+local\s+degraded/s },
   "/pools/zk": { question: "Why is zk not ready?", clicks: ["zk"], answer: "not in the quorum" },
   "/pools/web/rollout": { question: "What is the change waiting for?", clicks: [/The rollout of web/], answer: /1 of 1 proven.*waiting for approval/s },
   "/pools/zk/proofs": { question: "Which assumption fails where?", clicks: ["zk", "Proofs"], answer: /\d failed.*check\.serving.*zk-2/s },

@@ -27,7 +27,7 @@ func (r *request) machineProposal(ctx context.Context, method, label, verb strin
 	}
 	return &proposal{
 		method: method, pool: nameOf(pool), title: label + " " + slot, command: command("machine "+verb, slot),
-		parents: append(poolParents(nameOf(pool)), link{Text: slot, URL: "/machines/" + nameOf(m)}),
+		parents: append(machineParents(nameOf(pool)), link{Text: slot, URL: "/machines/" + nameOf(m)}),
 		Effects: []string{fmt.Sprintf("without it, %s has %s ready", nameOf(pool), text.Count(others, "machine"))},
 		Pinned:  map[string]any{"id": nameOf(m)}, Button: label + " " + slot,
 	}, m, nil

@@ -49,7 +49,7 @@ func TestEveryPageShowsEmptyLists(t *testing.T) {
 			t.Errorf("%s: status %d", pattern, w.Code)
 		}
 	}
-	expect(t, f.send("GET", "/"), http.StatusOK, "provisionr apply -f")
+	expect(t, f.send("GET", "/"), http.StatusOK, `href="/new">New pool</a></p>`)
 }
 
 func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {

@@ -29,6 +29,7 @@ func templateFuncs() template.FuncMap {
 		"places":      findings.Places,
 		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
+		"providersOf": providerNames,
 
 		"ahead":       runplan.Ahead,
 		"question":    runplan.Question,

@@ -76,7 +76,9 @@ func namesOf[T object](objects []T) []string {
 }
 
 func sortedBySlot(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
-	return slices.SortedStableFunc(slices.Values(machines), func(a, b *provisionrv1.Machine) int {
-		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()))
-	})
+	return slices.SortedStableFunc(slices.Values(machines), compareSlots)
+}
+
+func compareSlots(a, b *provisionrv1.Machine) int {
+	return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()))
 }

@@ -21,7 +21,7 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 		pool, base := m.GetSpec().GetPool(), "/machines/"+r.name()
 		p := &page{
 			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: word(m.GetStatus().GetPhase()),
-			Parents: poolParents(pool), Refresh: onEvents(pool),
+			Parents: machineParents(pool), Refresh: onEvents(pool),
 			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
 				r.offer(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
 			Actions: r.offer(provisionrv1.MachineService_ReplaceMachine_FullMethodName, pool, machineActions(m)...),

@@ -22,6 +22,7 @@ type overviewView struct {
 	Pools     paged[poolCard]
 	Readiness areaChart
 	Events    []*provisionrv1.Event
+	Create    []link
 }
 
 type poolCard struct {
@@ -61,10 +62,10 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 	}
 	return &page{
 		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
-		Command: command("get pools"), Refresh: onEvents(""),
+		Command: command("get pools"), Refresh: onEvents(""), Actions: r.newPool(),
 		Data: overviewView{
 			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards), Held: head(held, maxHolds),
-			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]),
+			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]), Create: r.newPool(),
 		},
 	}, nil
 }

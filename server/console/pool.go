@@ -21,7 +21,7 @@ const (
 )
 
 func poolParents(pool string) []link {
-	return []link{{Text: "Overview", URL: "/"}, {Text: pool, URL: "/pools/" + pool}}
+	return []link{{Text: "Pools", URL: "/pools"}, {Text: pool, URL: "/pools/" + pool}}
 }
 
 // poolTab returns a handler that builds the head of a pool's page, and lets fill add the rest.

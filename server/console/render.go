@@ -52,7 +52,7 @@ type link struct {
 type frame struct {
 	Cluster    *provisionrv1.GetClusterResponse
 	Leaderless bool
-	Navigation []link
+	Navigation navigation
 	User       string
 	Role       provisionrv1.Role
 	CanSignOut bool

@@ -2,21 +2,21 @@ package console
 
 import (
 	"net/http"
-	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func pages() map[string]handler {
 	return map[string]handler{
 		"/{$}":                       overviewPage,
+		"/pools":                     poolsPage,
 		"/pools/{name}":              poolTab(poolMachines),
 		"/pools/{name}/rollout":      poolTab(poolRollout),
 		"/pools/{name}/proofs":       poolTab(poolProofs),
 		"/pools/{name}/revisions":    poolTab(poolRevisions),
 		"/pools/{name}/charts":       poolTab(poolCharts),
 		"/pools/{name}/events":       poolTab(poolEvents),
+		"/machines":                  machinesPage,
 		"/machines/{name}":           machineTab(machineSummary),
 		"/machines/{name}/proofs":    machineTab(machineProofs),
 		"/machines/{name}/resources": machineTab(machineResources),
@@ -84,19 +84,4 @@ func (c *console) routes() http.Handler {
 		c.render(w, r, errorPage(errs.New(errs.NotFound, "there is no page at this address")), nil)
 	})
 	return mux
-}
-
-// navigation returns the sections that the caller may open.
-func (r *request) navigation() []link {
-	return slices.Concat(
-		[]link{{Text: "Overview", URL: "/"}},
-		r.offer(provisionrv1.WorkflowService_ListWorkflows_FullMethodName, "", link{Text: "Workflows", URL: "/workflows"}),
-		[]link{{Text: "Events", URL: "/events"}},
-		r.offer(provisionrv1.InfraService_ListRecords_FullMethodName, "", link{Text: "Names", URL: "/names"}),
-		r.offer(provisionrv1.VpnService_ListVpns_FullMethodName, "", link{Text: "Network", URL: "/network"}),
-		r.offer(provisionrv1.ClusterService_ListMembers_FullMethodName, "", link{Text: "Cluster", URL: "/cluster"}),
-		r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Cloud ledger", URL: "/ledger"}),
-		r.offer(provisionrv1.ClusterService_ListAuditRecords_FullMethodName, "", link{Text: "Audit", URL: "/audit"}),
-		r.offer(provisionrv1.AccessService_ListUsers_FullMethodName, "", link{Text: "Users and tokens", URL: "/access"}),
-	)
 }

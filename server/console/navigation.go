@@ -1,0 +1,42 @@
+package console
+
+import (
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// navigation holds the sections that the caller may open. A phone shows those of daily work, and the groups behind a button.
+type navigation struct {
+	Daily  []link
+	Groups []sectionGroup
+}
+
+type sectionGroup struct {
+	Title    string
+	Sections []link
+}
+
+func (r *request) navigation() navigation {
+	section := func(text, url, method string) []link { return r.offer(method, "", link{Text: text, URL: url}) }
+	groups := []sectionGroup{
+		{"Infrastructure", slices.Concat(
+			section("Network", "/network", provisionrv1.VpnService_ListVpns_FullMethodName),
+			section("Names", "/names", provisionrv1.InfraService_ListRecords_FullMethodName),
+			section("Cloud ledger", "/ledger", provisionrv1.InfraService_AuditProvider_FullMethodName),
+		)},
+		{"Administration", slices.Concat(
+			section("Cluster", "/cluster", provisionrv1.ClusterService_ListMembers_FullMethodName),
+			section("Audit", "/audit", provisionrv1.ClusterService_ListAuditRecords_FullMethodName),
+			section("Users and tokens", "/access", provisionrv1.AccessService_ListUsers_FullMethodName),
+		)},
+	}
+	return navigation{
+		Daily: slices.Concat(
+			[]link{{Text: "Overview", URL: "/"}, {Text: "Pools", URL: "/pools"}, {Text: "Machines", URL: "/machines"}},
+			section("Workflows", "/workflows", provisionrv1.WorkflowService_ListWorkflows_FullMethodName),
+			[]link{{Text: "Events", URL: "/events"}},
+		),
+		Groups: filter(groups, func(g sectionGroup) bool { return len(g.Sections) > 0 }),
+	}
+}

@@ -1,0 +1,53 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func poolsPage(ctx context.Context, r *request) (*page, error) {
+	type pool = *provisionrv1.Pool
+	state := func(p pool) string { return p.GetStatus().GetState() }
+	p := &page{Title: "Pools", Subtitle: "Groups of identical machines", Actions: r.newPool()}
+	err := listing[pool]{
+		kind: "pools", fieldExample: "spec.os.distribution=debian", stateParameter: "state", state: state,
+		fetch: func(labels, fields string) ([]pool, error) {
+			list, err := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{LabelSelector: labels, FieldSelector: fields, Consistency: local})
+			return list.GetPools(), err
+		},
+		matches: func(query string, p pool) bool { return matches(query, nameOf(p), systemName(p), providerNames(p)) },
+		columns: []column[pool]{
+			columnBy("Pool", func(p pool) string { return nameOf(p) }),
+			{"State", func(a, b pool) int { return worstFirst(state(a), state(b)) }},
+			columnBy("Ready", func(p pool) uint32 { return findings.Ready(p.GetStatus()) }),
+			columnBy("System", systemName),
+			columnBy("Provider", providerNames),
+			columnBy("Age", func(p pool) int64 { return -p.GetMetadata().GetCreated().GetSeconds() }),
+			{title: "Labels"},
+			{title: "Detail"},
+		},
+	}.fill(r, p)
+	return p, err
+}
+
+// newPool offers to create a pool, which a grant on single pools does not allow.
+func (r *request) newPool() []link {
+	return r.offer(provisionrv1.ManifestService_Apply_FullMethodName, "", link{Text: "New pool", URL: "/new", Primary: true})
+}
+
+func systemName(p *provisionrv1.Pool) string {
+	return p.GetSpec().GetOs().GetDistribution() + " " + p.GetSpec().GetOs().GetRelease()
+}
+
+// providerNames lists the providers at which a pool has or may get machines.
+func providerNames(p *provisionrv1.Pool) string {
+	var names []string
+	for _, place := range p.GetStatus().GetPlaces() {
+		names = append(names, place.GetProvider())
+	}
+	return strings.Join(slices.Compact(names), ", ")
+}
