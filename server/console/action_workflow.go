@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/runstate"
@@ -80,10 +81,10 @@ func runParents(run string) []link {
 
 func (r *request) getGate(ctx context.Context) (*provisionrv1.Gate, error) {
 	run, err := r.getRun(ctx)
-	if err == nil && openGate(run) == nil {
+	if err == nil && attention.Gate(run) == nil {
 		err = errs.New(errs.Conflict, "there is nothing to approve: %s", runstate.Describe(nameOf(run), run.GetState(), run.GetReason()))
 	}
-	return openGate(run), err
+	return attention.Gate(run), err
 }
 
 func proposeAnswer(ctx context.Context, r *request) (*proposal, error) {

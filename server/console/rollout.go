@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -65,20 +66,16 @@ func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*pr
 		return nil, nil
 	}
 	status, err := r.getRollout(ctx, nameOf(pool))
-	if errs.Is(err, errs.NotFound) || err == nil && status.GetProven() == status.GetGeneration() && !waitsForPerson(status) {
+	if errs.Is(err, errs.NotFound) || err == nil && status.GetProven() == status.GetGeneration() && !attention.Stopped(status) {
 		return nil, nil
 	}
 	return status, err
 }
 
-func waitsForPerson(s *provisionrv1.RolloutStatus) bool {
-	return s.GetAsks() || s.GetState() == "halted" || s.GetState() == "paused"
-}
-
 func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.RolloutStatus) *rolloutView {
 	base := "/pools/" + nameOf(pool)
 	actions := []link{{Text: "Pause", URL: base + "/pause"}}
-	if waitsForPerson(status) {
+	if attention.Stopped(status) {
 		actions[0] = link{Text: "Resume", URL: base + "/resume", Primary: status.GetState() != "halted"}
 	}
 	if status.GetGeneration() > 1 {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -43,20 +44,12 @@ func currentStep(run *provisionrv1.WorkflowRun) *provisionrv1.StepRun {
 	return nil
 }
 
-// openGate returns the approval that a run waits for, or nil.
-func openGate(run *provisionrv1.WorkflowRun) *provisionrv1.Gate {
-	if run.GetState() != runstate.Waiting {
-		return nil
-	}
-	return currentStep(run).GetGate()
-}
-
 func runPage(ctx context.Context, r *request) (*page, error) {
 	run, err := r.getRun(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v := &runView{Run: run, Gate: openGate(run), Only: r.FormValue("machine"), SeesOutput: r.mayOperate(run.GetSpec().GetRole())}
+	v := &runView{Run: run, Gate: attention.Gate(run), Only: r.FormValue("machine"), SeesOutput: r.mayOperate(run.GetSpec().GetRole())}
 	v.addSteps(r.URL)
 	if v.SeesOutput {
 		v.Output = r.outputOf(ctx, v)

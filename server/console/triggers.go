@@ -39,19 +39,6 @@ func (r *request) triggersOf(w *provisionrv1.Workflow) triggersView {
 	return v
 }
 
-// workflowConcerns returns the workflows whose triggered runs fail.
-func workflowConcerns(workflows []*provisionrv1.WorkflowInfo) (concerns []concern) {
-	for _, info := range workflows {
-		if name, f := nameOf(info.GetWorkflow()), info.GetWorkflow().GetStatus().GetFailure(); f != nil {
-			concerns = append(concerns, concern{
-				State: "failing", Title: "Workflow " + name + " " + triggerstate.Headline(f), Detail: triggerstate.Detail(f),
-				Since: f.GetSince(), URL: workflowLink(name).URL,
-			})
-		}
-	}
-	return concerns
-}
-
 // steerWorkflow returns the console's form for an action of SteerWorkflow. verb is its name on the command line.
 func steerWorkflow(steering, verb, label string, effects ...string) action {
 	propose := func(ctx context.Context, r *request) (*proposal, error) {

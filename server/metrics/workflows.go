@@ -3,9 +3,9 @@ package metrics
 import (
 	"time"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/triggerstate"
-	"github.com/provisionr/provisionr/server/notify"
 )
 
 // collectWorkflows reports at most seven samples of each workflow and, like collectPools, none while the server has no leader.
@@ -30,7 +30,7 @@ func (m *Metrics) collectWorkflows(out samples) {
 			out.add("workflow_active_runs", "Runs that have not ended.", float64(active[[2]string{name, state}]), "workflow", name, "state", state)
 		}
 	}
-	for _, f := range notify.FailingTargets(snapshot.Events(0), now) {
+	for _, f := range delivery.FailingTargets(snapshot.Events(0), now) {
 		out.add("notification_target_failing", "Present while a target has not accepted its latest notice.", 1, "target", f.Target)
 	}
 }

@@ -4,16 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
 	"log/slog"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
+	"github.com/provisionr/provisionr/internal/delivery"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -28,16 +24,6 @@ const (
 	maxWait = 5 * time.Minute
 	// sendTimeout bounds one attempt.
 	sendTimeout = 15 * time.Second
-	// failingFor is how long a target counts as failing after a notice was given up. One that is still configured gets the daily
-	// warning about itself within that time, which renews the failure or ends it.
-	failingFor = warningRepeat + 2*time.Hour
-)
-
-// The reasons of the events that record deliveries. Their message is "TARGET: KEY", followed by notDelivered and the error in a failure.
-const (
-	Sent         = "NoticeSent"
-	Failed       = "NoticeFailed"
-	notDelivered = "; not delivered: "
 )
 
 // Sender delivers notices and records the results. All fields are required.
@@ -74,9 +60,9 @@ func (s Sender) complete(n Notice) Notice {
 }
 
 func (s Sender) record(ctx context.Context, t Target, key string, n Notice, failure error) {
-	e := &provisionrv1.Event{Reason: Sent, Message: t.String() + ": " + key, Pool: n.Pool, Run: n.Run}
+	e := &provisionrv1.Event{Reason: delivery.Sent, Message: t.String() + ": " + key, Pool: n.Pool, Run: n.Run}
 	if failure != nil {
-		e.Reason, e.Warning, e.Message = Failed, true, e.Message+notDelivered+failure.Error()
+		e.Reason, e.Warning, e.Message = delivery.Failed, true, e.Message+delivery.NotDelivered+failure.Error()
 		s.Logger.Warn("cannot send a notification", "target", t.String(), "notice", key, "err", failure)
 	}
 	if err := s.commitEvent(ctx, e); err != nil && ctx.Err() == nil {
@@ -86,39 +72,6 @@ func (s Sender) record(ctx context.Context, t Target, key string, n Notice, fail
 
 func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
 	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
-}
-
-// recorded returns the target and the key of an event that records a delivery, and empty strings for any other.
-func recorded(e *provisionrv1.Event) (target, key string) {
-	if e.GetReason() != Sent && e.GetReason() != Failed {
-		return "", ""
-	}
-	message, _, _ := strings.Cut(e.GetMessage(), notDelivered)
-	target, key, _ = strings.Cut(message, ": ")
-	return target, key
-}
-
-// FailingTarget is a target that has not accepted its latest notice.
-type FailingTarget struct {
-	Target string
-	// Latest names that notice and the error.
-	Latest string
-	// Since is when the first notice in a row was given up.
-	Since *timestamppb.Timestamp
-}
-
-// FailingTargets returns the failing targets by name, given events in their order.
-func FailingTargets(events iter.Seq[*provisionrv1.Event], now time.Time) []FailingTarget {
-	failing := map[string]FailingTarget{}
-	for e := range events {
-		target, _ := recorded(e)
-		if e.GetReason() == Failed && now.Sub(e.GetTime().AsTime()) < failingFor {
-			failing[target] = FailingTarget{target, strings.TrimPrefix(e.GetMessage(), target+": "), cmp.Or(failing[target].Since, e.GetTime())}
-		} else if target != "" {
-			delete(failing, target)
-		}
-	}
-	return slices.SortedFunc(maps.Values(failing), func(a, b FailingTarget) int { return cmp.Compare(a.Target, b.Target) })
 }
 
 // busy is the error of a target that may have asked for a wait before the next attempt.

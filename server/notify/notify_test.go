@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm"
@@ -200,12 +201,12 @@ func TestBroadcastRetriesEachTarget(t *testing.T) {
 		if err := w.TellOfRun(t.Context(), "flow-1", "hello"); err == nil || flaky.told != 1 {
 			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.told)
 		}
-		got := FailingTargets(w.Store.Read().Events(0), time.Now())
+		got := delivery.FailingTargets(w.Store.Read().Events(0), time.Now())
 		if len(got) != 1 || got[0].Latest != "a message of run flow-1; not delivered: away" || len(w.targetWarnings(time.Now())) != 1 {
 			t.Errorf("got the failing targets %v, want the dead one", got)
 		}
 		w.Test(t.Context(), "s1", "ann")
-		if got := FailingTargets(w.Store.Read().Events(0), time.Now()); len(got) != 0 {
+		if got := delivery.FailingTargets(w.Store.Read().Events(0), time.Now()); len(got) != 0 {
 			t.Errorf("%v still fails after a successful test", got)
 		}
 	})

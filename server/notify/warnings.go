@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -17,7 +18,7 @@ const (
 	// it expires, so a warning about one means that renewal has been failing for days.
 	expiryNotice = 10 * 24 * time.Hour
 	// warningInterval is how often the leader looks for problems, and warningRepeat how often it repeats a warning.
-	warningInterval, warningRepeat = 5 * time.Minute, 24 * time.Hour
+	warningInterval, warningRepeat = 5 * time.Minute, delivery.Repeat
 	// maxTokenWarnings bounds the tokens that are warned about at a time.
 	maxTokenWarnings = 20
 )
@@ -57,7 +58,7 @@ func (w *Warner) Run(ctx context.Context) error {
 
 // targetWarnings lets the other targets hear of one that fails.
 func (w *Warner) targetWarnings(now time.Time) (all []warning) {
-	for _, f := range FailingTargets(w.Store.Read().Events(0), now) {
+	for _, f := range delivery.FailingTargets(w.Store.Read().Events(0), now) {
 		if slices.ContainsFunc(w.Targets, func(t Target) bool { return t.String() == f.Target }) {
 			all = append(all, warning{"NoticesFailing",
 				"a notification did not reach " + f.Target + "; `provisionr cluster test-notice` shows whether it works now"})

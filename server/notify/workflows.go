@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -35,10 +36,10 @@ func workflowKey(name, state string) string { return "workflow " + name + " is "
 func (n *Notifier) recallAlarms(snapshot *state.Snapshot) {
 	n.alarms = map[string]alarm{}
 	for e := range snapshot.Events(0) {
-		target, key := recorded(e)
+		target, key := delivery.Recorded(e)
 		if rest, ok := strings.CutPrefix(key, "workflow "); ok && target == n.config.Target.String() {
 			name, state, _ := strings.Cut(rest, " is ")
-			n.noteAlarm(name, state, e.GetReason() == Sent, e.GetTime().AsTime())
+			n.noteAlarm(name, state, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
 		}
 	}
 }
