@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/agent/confirm"
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/facts"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/identity"
 	"github.com/provisionr/provisionr/agent/link"
@@ -141,6 +142,7 @@ type Agent struct {
 	copying   copying
 	watched   watched
 	resources resourceLog
+	activity  facts.Activity
 
 	state   atomic.Pointer[desired.State]
 	lastRun atomic.Pointer[converge.Run]

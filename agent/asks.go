@@ -45,7 +45,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	case *agentv1.Ask_Probe:
 		answer.Kind = &agentv1.Answer_Reached{Reached: &agentv1.ReachList{Reached: a.probe(ctx, kind.Probe)}}
 	case *agentv1.Ask_Measure:
-		answer.Kind = &agentv1.Answer_Measurement{Measurement: facts.Measure(a.config.Host)}
+		answer.Kind = &agentv1.Answer_Measurement{Measurement: a.measure(ctx, kind.Measure)}
 	case *agentv1.Ask_Preview:
 		var result *agentv1.PreviewResult
 		if result, err = a.preview(ctx, kind.Preview); err == nil {
@@ -108,6 +108,17 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 			a.config.Logger.Error("cannot handle a server's request", "error", err)
 		}
 	}
+}
+
+func (a *Agent) measure(ctx context.Context, m *agentv1.Measure) *agentv1.Measurement {
+	if !m.GetActivity() {
+		return facts.Measure(a.config.Host)
+	}
+	var services []*agentv1.Service
+	if s := a.state.Load(); s != nil {
+		services = s.Pool.GetServices()
+	}
+	return a.activity.Measure(ctx, a.config.Host, services)
 }
 
 // probe connects to a peer's ports and, unless told not to, reads their greetings.

@@ -19,8 +19,8 @@ type Detail struct {
 	Stale bool
 	// Invocation identifies the run. It is empty if the unit has not been started since systemd loaded it.
 	Invocation string
-	// Since is when the unit last became active.
-	Since time.Time
+	// Since is when the unit last became active, and Changed when its state last changed, if ever.
+	Since, Changed time.Time
 	// Restarts counts systemd's own restarts since the unit was last started on request.
 	Restarts int
 	// Result is success, exit-code, signal, oom-kill, timeout ... Status is the main process's exit status or signal.
@@ -69,6 +69,9 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 		Skipped: p["ConditionResult"] == false && p.number("ConditionTimestampMonotonic") > 0 || p["Result"] == "exec-condition",
 		Parts:   slices.Concat(p.list("ConsistsOf"), p.list("BoundBy")),
 		Wants:   slices.Concat(p.list("Wants"), p.list("Requires"), p.list("Upholds")),
+	}
+	if micros := p.number("StateChangeTimestampMonotonic"); micros > 0 {
+		d.Changed = fromMonotonic(micros)
 	}
 	d.After, d.Before = p.list("After"), p.list("Before")
 	d.CanReload, d.ReloadsToo = p["CanReload"] == true, p.list("PropagatesReloadTo")

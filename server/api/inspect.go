@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/session"
 )
 
 const (
@@ -42,6 +43,20 @@ func (s *machineService) ListResources(ctx context.Context, req *provisionrv1.Ge
 		resp.Resources = append(resp.Resources, status)
 	}
 	return resp, nil
+}
+
+func (s *machineService) GetMachineUsage(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.MachineUsage, error) {
+	m, err := s.find(ctx, req.Consistency, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	answer, err := s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{Activity: true}}})
+	if slot := m.GetSpec().GetSlot(); err != nil {
+		return nil, errs.New(errs.KindOf(err), "cannot measure %s: %w", slot, err).WithHint("see `provisionr why %s`", slot)
+	}
+	return session.Usage(answer.GetMeasurement()), nil
 }
 
 func (s *poolService) MeasureClocks(ctx context.Context, req *provisionrv1.MeasureClocksRequest) (*provisionrv1.MeasureClocksResponse, error) {

@@ -2,9 +2,12 @@ package api
 
 import (
 	"context"
+	"math"
+	"slices"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -45,5 +48,23 @@ func TestMeasureClocksOmitsSilentMachines(t *testing.T) {
 	c.ok(err)
 	if len(resp.Clocks) != 1 || resp.Clocks[0].Machine != "web-2" || resp.Clocks[0].Offset.AsDuration().Round(time.Hour) != time.Hour {
 		t.Errorf("got %v, want only web-2, an hour ahead", resp)
+	}
+}
+
+func TestViewersReadUsageWithinBounds(t *testing.T) {
+	c := newCluster(t)
+	c.commit(pool("web", 1))
+	c.running("web", 1)
+	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+		m := &agentv1.Measurement{MemoryBytes: 8, CpuBusy: proto.Float64(math.NaN())}
+		if ask.GetMeasure().GetActivity() {
+			m.Services = slices.Repeat([]*agentv1.UnitActivity{{Unit: "nginx.service"}}, 1000)
+		}
+		return &agentv1.Answer{Kind: &agentv1.Answer_Measurement{Measurement: m}}, nil
+	}
+	got, err := provisionrv1.NewMachineServiceClient(c.as(viewer)).GetMachineUsage(t.Context(), &provisionrv1.GetMachineRequest{Name: "web-1"})
+	c.ok(err)
+	if got.MemoryBytes != 8 || got.CpuBusy != nil || got.Uptime != nil || len(got.Services) != 64 {
+		t.Errorf("got %v, want the memory and 64 services", got)
 	}
 }

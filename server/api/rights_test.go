@@ -31,7 +31,7 @@ var (
 	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks
 		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
 		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine
-		Exec UpgradeAgents ListEvents WatchEvents Watch`)
+		GetMachineUsage Exec UpgradeAgents ListEvents WatchEvents Watch`)
 )
 
 // newTenants returns a cluster with the pools web and payroll, and the user team, who operates web.

@@ -344,13 +344,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	facts := &provisionrv1.Facts{
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
-		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(),
-	}
-	for _, d := range f.GetFilesystems()[:min(len(f.GetFilesystems()), maxFilesystems)] {
-		facts.Filesystems = append(facts.Filesystems, &provisionrv1.DiskUsage{
-			Path: text.Head(d.GetPath(), maxFact), SizeBytes: d.GetSizeBytes(), AvailableBytes: d.GetAvailableBytes(),
-			Inodes: d.GetInodes(), AvailableInodes: d.GetAvailableInodes(),
-		})
+		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()),
 	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
 		// A truncated key is useless.

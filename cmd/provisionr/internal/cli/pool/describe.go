@@ -170,6 +170,7 @@ func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name s
 	d := render.Details{Out: w}
 	writeMachine(d, m)
 	if !findings.Leaves(m) {
+		writeUsage(ctx, c, d, id)
 		own := matrix{findings.NewSheet(pool, proofs)}
 		own.Machines = []*provisionrv1.Machine{m}
 		writeProofs(d, own, m.GetStatus().GetFailure())
