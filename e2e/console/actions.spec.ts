@@ -1,6 +1,6 @@
 import { expect } from "@playwright/test";
 import jsQR from "jsqr";
-import { apply, applySimulatedPool, cli, follow, markup, press, rolledOut, shows, test, until } from "./harness";
+import { apply, applySimulatedPool, cli, follow, more, markup, press, rolledOut, shows, test, until } from "./harness";
 
 test.describe("without JavaScript", () => {
   test.use({ javaScriptEnabled: false });
@@ -32,7 +32,7 @@ test("replace one machine and drain another", async ({ admin: page }) => {
   await follow(page, "cache");
   await shows(page, "2 of 2 ready");
   await page.goto("/machines/cache-2");
-  await follow(page, "Drain and remove");
+  await more(page, "Drain and remove");
   await press(page, "Drain and remove cache-2");
   await shows(page, "now has size 1");
 });

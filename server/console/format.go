@@ -22,12 +22,10 @@ func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"ago":         func(t time.Time) string { return relative(time.Since(t)) },
 		"bytes":       findings.Bytes,
-		"failureOf":   findings.OnSlot,
 		"headline":    func(slot string, f *provisionrv1.Failure) string { return text.Plain(findings.Headline(slot, f)) },
 		"stillServes": func() string { return findings.StillServes },
 		"held":        findings.Held,
 		"places":      findings.Places,
-		"usage":       findings.Usage,
 		"undoCause":   findings.UndoCause,
 		"providersOf": providerNames,
 

@@ -24,7 +24,13 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 			Parents: machineParents(pool), Refresh: onEvents(pool),
 			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
 				r.offer(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
-			Actions: r.offer(provisionrv1.MachineService_ReplaceMachine_FullMethodName, pool, machineActions(m)...),
+		}
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			p.Tabs = append(p.Tabs, r.offer(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Logs", URL: base + "/logs"})...)
+			p.More = r.offer(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Run command", URL: base + "/exec"})
+		}
+		if r.may(provisionrv1.MachineService_ReplaceMachine_FullMethodName, pool) && !findings.Leaves(m) {
+			addMachineActions(p, m)
 		}
 		return p, fill(ctx, r, m, p)
 	}
@@ -34,22 +40,25 @@ func (r *request) getMachine(ctx context.Context) (*provisionrv1.Machine, error)
 	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: r.name(), Consistency: local})
 }
 
-func machineActions(m *provisionrv1.Machine) []link {
-	switch m.GetStatus().GetPhase() {
-	case provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE:
-		return nil
-	}
+func addMachineActions(p *page, m *provisionrv1.Machine) {
 	base := "/machines/" + nameOf(m)
 	replace := link{Text: "Replace", URL: base + "/replace"}
 	if m.GetStatus().GetReplace() != "" {
 		replace = link{Text: "Cancel replacement", URL: base + "/keep"}
 	}
-	return append(holdActions(m), link{Text: "Reboot", URL: base + "/reboot"}, replace, link{Text: "Drain and remove", URL: base + "/drain"})
+	holds := holdActions(m) // The last one begins or extends a hold, and any before it ends one.
+	p.Actions = slices.Concat(holds[:len(holds)-1], []link{{Text: "Reboot", URL: base + "/reboot"}, replace})
+	p.More = append(p.More, holds[len(holds)-1], link{Text: "Drain and remove", URL: base + "/drain"})
 }
 
 type machineView struct {
 	Machine  *provisionrv1.Machine
 	Why      *provisionrv1.MachineExplanation
+	Failure  *failureView
+	Warnings []*failureView
+	Remedies []*provisionrv1.Remedy
+	// Usage is nil for a machine that is gone.
+	Usage    *usageView
 	Failures []evidence
 	Boot     []bar
 	Tasks    []task
@@ -69,7 +78,14 @@ func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())
 	leadsThePage := func(o observation) bool { return findings.Alike(o.GetFailure(), m.GetStatus().GetFailure()) }
 	failures := filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
-	p.Data = machineView{Machine: m, Why: why, Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks}
+	v := machineView{
+		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()), Remedies: withoutButtons(why.GetRemedies(), p.Actions, p.Tabs),
+		Usage: r.usageOf(ctx, m), Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks,
+	}
+	for _, warning := range m.GetStatus().GetWarnings() {
+		v.Warnings = append(v.Warnings, r.failureOn(m, warning))
+	}
+	p.Data = v
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
 }
 

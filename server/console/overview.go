@@ -17,7 +17,7 @@ const maxCardCells = 24
 const maxHolds = 10
 
 type overviewView struct {
-	Concerns  paged[concern]
+	Concerns  paged[concernView]
 	Held      []*provisionrv1.Machine
 	Pools     paged[poolCard]
 	Readiness areaChart
@@ -64,7 +64,7 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
 		Command: command("get pools"), Refresh: onEvents(""), Actions: r.newPool(),
 		Data: overviewView{
-			Concerns: paginate(r.URL, "concerns", concerns), Pools: paginate(r.URL, "page", cards), Held: head(held, maxHolds),
+			Concerns: paginate(r.URL, "concerns", r.describeConcerns(concerns)), Pools: paginate(r.URL, "page", cards), Held: head(held, maxHolds),
 			Readiness: readinessChart(machines, events, time.Now()), Events: reversed(events[max(0, len(events)-6):]), Create: r.newPool(),
 		},
 	}, nil

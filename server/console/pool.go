@@ -31,14 +31,19 @@ func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) err
 		if err != nil {
 			return nil, err
 		}
-		name, system := nameOf(pool), pool.GetSpec().GetOs()
+		name := nameOf(pool)
 		base := "/pools/" + name
 		p := &page{
 			Title: name, State: pool.GetStatus().GetState(), Parents: poolParents(name)[:1], Refresh: onEvents(name),
-			Subtitle: fmt.Sprintf("%s · %s %s · generation %d", findings.Figures(pool),
-				system.GetDistribution(), system.GetRelease(), pool.GetMetadata().GetGeneration()),
-			Tabs:    tabs(base, "Machines", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
-			Actions: r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"}),
+			Subtitle: fmt.Sprintf("%s · generation %d", findings.Figures(pool), pool.GetMetadata().GetGeneration()),
+			Tabs: append(tabs(base, "Machines", "Manifest", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
+				r.offer(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Logs", URL: base + "/logs"})...),
+			Actions: slices.Concat(
+				r.offer(provisionrv1.ManifestService_Apply_FullMethodName, name, link{Text: "Edit", URL: base + "/edit"}),
+				r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"})),
+			More: slices.Concat(
+				r.offer(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Run command", URL: base + "/exec"}),
+				r.offer(provisionrv1.PoolService_DeletePool_FullMethodName, name, link{Text: "Delete", URL: base + "/delete"})),
 		}
 		return p, fill(ctx, r, pool, p)
 	}
@@ -64,7 +69,8 @@ func (r *request) listMachines(ctx context.Context, pool string) ([]*provisionrv
 
 type poolView struct {
 	Pool         *provisionrv1.Pool
-	Concerns     []concern
+	Concerns     []concernView
+	Summary      []aspect
 	Rollout      *rolloutView
 	Phases       []phaseShare
 	Cells        []cell
@@ -75,13 +81,14 @@ type poolView struct {
 func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
 	machines, errMachines := r.listMachines(ctx, nameOf(pool))
 	rollout, errRollout := r.openRollout(ctx, pool)
+	concerns := poolConcerns(pool, nil, machines, time.Now())
 	v := poolView{
-		Pool: pool, Concerns: poolConcerns(pool, nil, machines, time.Now()), Phases: phaseShares(machines),
+		Pool: pool, Concerns: r.describeConcerns(concerns), Summary: r.summarise(pool), Phases: phaseShares(machines),
 		Query: r.FormValue("q"), Phase: r.FormValue("phase"),
 	}
 	if rollout != nil {
-		v.Rollout = r.describeRollout(pool, rollout)
-		if slices.ContainsFunc(v.Concerns, showing(v.Rollout.Failure)) {
+		v.Rollout = r.describeRollout(pool, rollout, p)
+		if slices.ContainsFunc(concerns, showing(rollout.GetFailure())) {
 			v.Rollout.Failure = nil
 		}
 	}

@@ -66,7 +66,8 @@ type evidence struct {
 type observation struct {
 	*provisionrv1.Proof
 	// By names the observer.
-	By string
+	By    string
+	Cause *failureView
 }
 
 func (e evidence) failed() bool { return e.Result == findings.Failed }
@@ -89,7 +90,7 @@ func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine) ([]ev
 			if proof.GetObserver() == nameOf(m) {
 				by = "itself"
 			}
-			e.Observations = append(e.Observations, observation{proof, by})
+			e.Observations = append(e.Observations, observation{proof, by, r.failureOn(m, proof.GetFailure())})
 		}
 		all = append(all, e)
 	}

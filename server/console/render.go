@@ -34,6 +34,8 @@ type page struct {
 	// Parents lead from a section of the navigation to this page.
 	Parents       []link
 	Tabs, Actions []link
+	// More are the actions that are rarely needed, in a menu.
+	More []link
 	// Command shows or does the same in a terminal.
 	Command string
 	// Notice reports a success, and Error a failure.

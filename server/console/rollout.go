@@ -17,20 +17,27 @@ const maxWaves = 8
 
 type rolloutView struct {
 	Status  *provisionrv1.RolloutStatus
-	Failure *provisionrv1.SlotFailure
+	Failure *failureView
 	// Previous is set if the generation before this one was never proven.
 	Previous *ending
 	Waves    []wave
 	Actions  []link
+	Remedies []*provisionrv1.Remedy
 	// Interrupts counts the machines by what the change interrupts on them.
 	Interrupts map[string]int
-	Machines   paged[*provisionrv1.RolloutMachine]
+	Machines   paged[rolloutRow]
 	Diff       []*provisionrv1.FieldChange
 }
 
 type wave struct {
 	Name       string
 	Done, Size int
+	Failed     bool
+}
+
+type rolloutRow struct {
+	*provisionrv1.RolloutMachine
+	Logs string
 }
 
 func (r *request) getRollout(ctx context.Context, pool string) (*provisionrv1.RolloutStatus, error) {
@@ -40,7 +47,7 @@ func (r *request) getRollout(ctx context.Context, pool string) (*provisionrv1.Ro
 // ending says how a generation was rolled back or superseded.
 type ending struct {
 	Text    string
-	Failure *provisionrv1.SlotFailure
+	Failure *failureView
 }
 
 // endingOf returns nil unless a generation has ended in one of these ways.
@@ -54,7 +61,7 @@ func (r *request) endingOf(ctx context.Context, pool string, generation uint64) 
 	}
 	if outcome := status.GetOutcome(); findings.Ended(outcome) {
 		f := outcome.GetFailure()
-		return &ending{findings.Ending(pool, outcome), findings.Past(f.GetSlot(), f.GetFailure())}, nil
+		return &ending{findings.Ending(pool, outcome), r.describeFailure(pool, f.GetSlot(), findings.Past(f.GetSlot(), f.GetFailure()))}, nil
 	}
 	return nil, err
 }
@@ -72,7 +79,7 @@ func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*pr
 	return status, err
 }
 
-func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.RolloutStatus) *rolloutView {
+func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.RolloutStatus, p *page) *rolloutView {
 	base := "/pools/" + nameOf(pool)
 	actions := []link{{Text: "Pause", URL: base + "/pause"}}
 	if attention.Stopped(status) {
@@ -82,10 +89,12 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 		actions = append(actions, link{Text: "Undo", URL: base + "/undo", Primary: status.GetState() == "halted"})
 	}
 	v := &rolloutView{
-		Status: status, Failure: status.GetFailure(), Interrupts: map[string]int{},
-		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone())),
+		Status: status, Interrupts: map[string]int{},
+		Failure: r.describeFailure(nameOf(pool), status.GetFailure().GetSlot(), status.GetFailure()),
+		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone()), status.GetState() == "halted"),
 		Actions: r.offer(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
 	}
+	v.Remedies = withoutButtons(status.GetRemedies(), v.Actions, p.Actions, p.Tabs)
 	for _, m := range status.GetMachines() {
 		if m.GetState() == "turn" || m.GetState() == "waiting" {
 			v.Interrupts[m.GetReason()]++
@@ -94,15 +103,16 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 	return v
 }
 
-// waves distributes the machines that are done over the waves of a policy.
-func waves(policy []string, size, done int) []wave {
+// waves distributes the machines that are done over the waves of a policy. A halted rollout has failed in the first wave that is
+// not done, or else in the last.
+func waves(policy []string, size, done int, halted bool) []wave {
 	var all []wave
 	for from := 0; from < size; {
 		name, to := fmt.Sprint("Wave ", len(all)+1), change.UpTo(policy, size, from)
 		if len(all) == maxWaves-1 && to < size {
 			name, to = "Later waves", size
 		}
-		all = append(all, wave{name, max(0, min(done, to)-from), to - from})
+		all = append(all, wave{name, max(0, min(done, to)-from), to - from, halted && from <= done && (done < to || to == size)})
 		from = to
 	}
 	return all
@@ -125,13 +135,17 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 	if err != nil {
 		return err
 	}
-	v := r.describeRollout(pool, status)
+	v := r.describeRollout(pool, status, p)
 	// Someone who watches this page must not take the success of a rollback for that of their change.
 	if v.Previous, err = r.endingOf(ctx, nameOf(pool), status.GetGeneration()-1); err != nil {
 		return err
 	}
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
-	v.Machines = paginate(r.URL, "page", firstIf(status.GetMachines(), active))
+	var rows []rolloutRow
+	for _, m := range firstIf(status.GetMachines(), active) {
+		rows = append(rows, rolloutRow{m, r.logsOf(nameOf(pool), m.GetId(), unitOf(m.GetFailure()))})
+	}
+	v.Machines = paginate(r.URL, "page", rows)
 	v.Diff, err = r.generationDiff(ctx, nameOf(pool), status.GetGeneration())
 	p.view, p.Data, p.Command = "rollout", v, command("rollout status", nameOf(pool))
 	return err

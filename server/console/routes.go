@@ -11,6 +11,7 @@ func pages() map[string]handler {
 		"/{$}":                       overviewPage,
 		"/pools":                     poolsPage,
 		"/pools/{name}":              poolTab(poolMachines),
+		"/pools/{name}/manifest":     poolTab(poolManifest),
 		"/pools/{name}/rollout":      poolTab(poolRollout),
 		"/pools/{name}/proofs":       poolTab(poolProofs),
 		"/pools/{name}/revisions":    poolTab(poolRevisions),
@@ -71,6 +72,7 @@ func (c *console) routes() http.Handler {
 		mux.Handle("POST "+path, c.serve(a.submit))
 	}
 	mux.HandleFunc("GET /assets/{name}", serveAsset)
+	mux.HandleFunc("GET /pools/{name}/manifest.yaml", c.downloadManifest)
 	mux.HandleFunc("GET /runs/{name}/output.txt", c.streamOutput(downloadOutput))
 	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.streamOutput(followOutput))
 	mux.HandleFunc("GET /changes", c.waitForChange)

@@ -59,8 +59,10 @@ func TestBootTimesEndWhenTheMachineIsFirstReady(t *testing.T) {
 }
 
 func TestWaves(t *testing.T) {
-	equal(t, waves([]string{"1", "50%"}, 10, 3), "[{Wave 1 1 1} {Wave 2 2 5} {Wave 3 0 4}]")
-	equal(t, waves([]string{"1"}, 1000, 10)[maxWaves-1:], "[{Later waves 3 993}]")
+	equal(t, waves([]string{"1", "50%"}, 10, 3, false), "[{Wave 1 1 1 false} {Wave 2 2 5 false} {Wave 3 0 4 false}]")
+	equal(t, waves([]string{"1", "50%"}, 10, 1, true), "[{Wave 1 1 1 false} {Wave 2 0 5 true} {Wave 3 0 4 false}]")
+	equal(t, waves([]string{"1"}, 2, 2, true), "[{Wave 1 1 1 false} {Wave 2 1 1 true}]")
+	equal(t, waves([]string{"1"}, 1000, 10, false)[maxWaves-1:], "[{Later waves 3 993 false}]")
 }
 
 func TestConcernsLeadWithTheRolloutAndAreBounded(t *testing.T) {

@@ -7,17 +7,28 @@ document.querySelectorAll("nav [aria-current]").forEach((link) => {
   link.parentElement?.scrollBy(link.getBoundingClientRect().right - innerWidth + 48, 0); // On a phone it may be out of sight.
 });
 
+// A button copies the element whose ID it names, or else the node before it.
 document.addEventListener("click", async ({ target }) => {
-  if (!(target instanceof HTMLElement) || !target.matches("[data-copy]") || !target.previousSibling) return;
+  if (!(target instanceof HTMLElement) || !target.matches("[data-copy]")) return;
+  const source = target.dataset.copy ? document.getElementById(target.dataset.copy) : target.previousSibling;
+  if (!source) return;
   try {
-    await navigator.clipboard.writeText(target.previousSibling.textContent ?? "");
+    await navigator.clipboard.writeText(source.textContent ?? "");
     target.textContent = "Copied";
   } catch {
-    getSelection()?.selectAllChildren(target.previousSibling);
+    getSelection()?.selectAllChildren(source);
     target.textContent = "Selected";
   }
   setTimeout(() => (target.textContent = "Copy"), 1500);
 });
+
+// A menu closes at Escape, and at a click elsewhere.
+for (const type of ["click", "keydown"]) {
+  document.addEventListener(type, (event) => {
+    const menu = document.querySelector(".menu[open]");
+    if (menu && (event instanceof KeyboardEvent ? event.key === "Escape" : !event.composedPath().includes(menu))) menu.removeAttribute("open");
+  });
+}
 
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || document.activeElement?.matches("input, textarea, select")) return;

@@ -1,0 +1,86 @@
+package console
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// failureView is a failure and the way to its unit's logs.
+type failureView struct {
+	*provisionrv1.SlotFailure
+	// Logs is empty if the failure names no unit, or the caller may not read logs.
+	Logs string
+}
+
+// Command returns the failure's command, unless the link does the same.
+func (v failureView) Command() string {
+	if c := v.GetFailure().GetCommand(); v.Logs == "" || !runs(c, "logs") {
+		return c
+	}
+	return ""
+}
+
+// describeFailure returns nil for nil. The machine is a slot or an ID.
+func (r *request) describeFailure(pool, machine string, f *provisionrv1.SlotFailure) *failureView {
+	if f.GetFailure() == nil {
+		return nil
+	}
+	return &failureView{f, r.logsOf(pool, machine, unitOf(f.GetFailure()))}
+}
+
+// failureOn describes a failure on the page of its machine, which need not be named.
+func (r *request) failureOn(m *provisionrv1.Machine, f *provisionrv1.Failure) *failureView {
+	return r.describeFailure(m.GetSpec().GetPool(), nameOf(m), findings.OnSlot("", f))
+}
+
+// concernView is a concern whose failure leads to its logs.
+type concernView struct {
+	concern
+	Failure *failureView
+}
+
+func (r *request) describeConcerns(concerns []concern) []concernView {
+	views := make([]concernView, len(concerns))
+	for i, c := range concerns {
+		slot := c.Failure.GetSlot()
+		pool := slot[:max(0, strings.LastIndexByte(slot, '-'))] // A slot is POOL-INDEX.
+		views[i] = concernView{c, r.describeFailure(pool, slot, c.Failure)}
+	}
+	return views
+}
+
+// logsOf returns the URL of a unit's logs on a machine, or "" if either is unknown or the caller may not read them.
+func (r *request) logsOf(pool, machine, unit string) string {
+	if machine == "" || unit == "" || !r.may(provisionrv1.MachineService_Exec_FullMethodName, pool) {
+		return ""
+	}
+	return "/machines/" + url.PathEscape(machine) + "/logs?unit=" + url.QueryEscape(unit)
+}
+
+// unitOf returns the systemd unit that is the subject of a failure, if any. Other subjects of the kind service have no suffix.
+func unitOf(f *provisionrv1.Failure) string {
+	if kind, name, _ := strings.Cut(f.GetSubject(), "/"); kind == "service" && name == spec.UnitName(name) {
+		return name
+	}
+	return ""
+}
+
+// withoutButtons returns the remedies that none of a page's links carries out.
+func withoutButtons(remedies []*provisionrv1.Remedy, links ...[]link) []*provisionrv1.Remedy {
+	verbs := map[string]string{
+		"Pause": "rollout pause", "Resume": "rollout resume", "Undo": "rollout undo", "Edit": "apply -f FILE", "Machines": "describe machine",
+		"Replace": "machine replace", "Release": "machine release", "Logs": "logs", "Console": "console",
+	}
+	return filter(remedies, func(remedy *provisionrv1.Remedy) bool {
+		c := remedy.GetCommand()
+		return strings.HasSuffix(c, " --all") || !slices.ContainsFunc(slices.Concat(links...), func(l link) bool { return runs(c, verbs[l.Text]) })
+	})
+}
+
+// runs reports whether a command of the CLI begins with a verb.
+func runs(command, verb string) bool { return strings.HasPrefix(command+" ", "provisionr "+verb+" ") }

@@ -1,0 +1,133 @@
+package console
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// restricted is a fixture whose caller may act on one pool only, and whose agents never answer.
+type restricted struct {
+	*fixture
+	pool string
+}
+
+func restrict(t *testing.T, f *fixture, pool string) {
+	var err error
+	if f.Handler, err = New(Config{API: restricted{f, pool}, Door: restricted{f, pool}, Sessions: f, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (r restricted) May(_ *auth.Session, _, pool string) bool { return pool == r.pool }
+
+func (r restricted) Invoke(ctx context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
+	if method == provisionrv1.MachineService_GetMachineUsage_FullMethodName {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return r.fixture.Invoke(ctx, method, req, resp)
+}
+
+func TestAPoolSaysWhatItIs(t *testing.T) {
+	objects, err := spec.Parse("web.yaml", []byte(`{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web, labels: {team: shop}}, spec: {
+  size: 1, os: {distribution: debian, release: "12"}, network: lan, hardware: {cpus: 2, memoryMib: 2048}, services: [{name: nginx}],
+  firewall: {rules: [{name: http, ports: ["80", "443"], from: [any]}, {name: bad, ports: ["80"], from: [192.0.2.1], drop: true}]}}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if pool, ok := resp.(*provisionrv1.Pool); ok {
+			proto.Reset(pool)
+			proto.Merge(pool, objects[0].GetPool())
+			pool.Status = &provisionrv1.PoolStatus{Ready: 1}
+		}
+		return nil
+	}
+	for _, want := range []string{
+		"debian 12", "2 CPUs · 2.0 GiB memory", "local on network lan", `<a href="/pools/web/logs?unit=nginx.service">`, "team=shop",
+		"80,443/tcp from any · 80/tcp dropped from 192.0.2.1 · ssh from any",
+	} {
+		expect(t, f.send("GET", "/pools/web"), http.StatusOK, want)
+	}
+	manifest, _ := spec.Manifest(objects...)
+	equal(t, f.send("GET", "/pools/web/manifest.yaml").Body, string(manifest))
+	expect(t, f.send("GET", "/pools/web/manifest"), http.StatusOK, "\n  network: lan\n")
+	expect(t, f.send("GET", "/pools/web/manifest.yaml", "Cookie", ""), http.StatusUnauthorized, "sign in")
+}
+
+func TestMetersFallBackToFacts(t *testing.T) {
+	facts := &provisionrv1.Facts{Cpus: 8, MemoryMib: 512, Filesystems: []*provisionrv1.DiskUsage{
+		{Path: "/", SizeBytes: 4 << 20, AvailableBytes: 3 << 20, Inodes: 100, AvailableInodes: 1},
+	}}
+	const disk = "{Disk / of 100 inodes; 1 MiB of 4 MiB 99}]"
+	equal(t, meters(nil, facts), "[{CPU 8 CPUs -1} {Memory 512 MiB -1} "+disk)
+	now := &provisionrv1.MachineUsage{MemoryBytes: 8 << 20, MemoryAvailableBytes: 2 << 20}
+	equal(t, meters(now, facts), "[{CPU 8 CPUs -1} {Memory 6 MiB of 8 MiB 75} "+disk)
+	now.Cpus, now.CpuBusy = 2, proto.Float64(0)
+	equal(t, meters(now, facts)[0], "{CPU of 2 CPUs 0}")
+}
+
+func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		restrict(t, f, "web")
+		for phase, want := range map[provisionrv1.Phase]time.Duration{provisionrv1.Phase_PHASE_READY: usageTimeout, provisionrv1.Phase_PHASE_UNREACHABLE: 0} {
+			f.answer = func(_, resp any) error {
+				if m, ok := resp.(*provisionrv1.Machine); ok {
+					m.Status.Phase = phase
+				}
+				return nil
+			}
+			start := time.Now()
+			expect(t, f.send("GET", "/machines/web-1"), http.StatusOK, "These are its last facts")
+			equal(t, time.Since(start), want.String())
+		}
+	})
+}
+
+func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
+	failure := &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "db.service is down", Evidence: []string{"a"}, Command: "provisionr logs web-1 nginx"}
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		switch resp := resp.(type) {
+		case *provisionrv1.Pool:
+			resp.Metadata.Name = "web"
+		case *provisionrv1.ListPoolsResponse:
+			resp.Pools[0].Metadata.Name = "web"
+		case *provisionrv1.Machine:
+			resp.Metadata.Name, resp.Spec.Pool, resp.Status.Failure, resp.Status.Phase = "web-1", "web", failure, provisionrv1.Phase_PHASE_UNREACHABLE
+		case *provisionrv1.RolloutStatus:
+			resp.State, resp.Failure = "halted", findings.OnSlot("web-1", failure)
+			resp.Remedies = []*provisionrv1.Remedy{{Command: "provisionr rollout undo web"}, {Command: "provisionr rollout resume --all"}}
+		}
+		return nil
+	}
+	for pool, allowed := range map[string]bool{"web": true, "db": false} {
+		restrict(t, f, pool)
+		for _, path := range []string{"/", "/pools/web/rollout", "/machines/web-1"} {
+			body := f.send("GET", path).Body.String()
+			if strings.Contains(body, `href="/machines/web-1/logs?unit=nginx.service">Logs`) != allowed || strings.Contains(body, failure.Command) == allowed {
+				t.Errorf("%s for an operator of %s: want either the link (%t) or the command", path, pool, allowed)
+			}
+		}
+		rollout := f.send("GET", "/pools/web/rollout")
+		expect(t, rollout, http.StatusOK, "<li class=\"row\"><span class=\"command\"><code>provisionr rollout resume --all")
+		equal(t, strings.Contains(rollout.Body.String(), "provisionr rollout undo web") != allowed, "true")
+		equal(t, strings.Contains(rollout.Body.String(), "/pools/web/delete") == allowed, "true")
+	}
+	equal(t, unitOf(&provisionrv1.Failure{Subject: "service/left"})+unitOf(&provisionrv1.Failure{Subject: "file//etc/a.service"}), "")
+}

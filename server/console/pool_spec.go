@@ -1,0 +1,162 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"mime"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+// maxItems bounds each entry of a pool's summary. The manifest has the rest.
+const maxItems = 8
+
+// An aspect is one entry of a pool's summary. Its items need not have a URL.
+type aspect struct {
+	Name  string
+	Items []link
+}
+
+// summarise says what a pool is.
+func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
+	s, base := pool.GetSpec(), "/pools/"+nameOf(pool)
+	var aspects []aspect
+	add := func(name, otherwise string, items []link) {
+		if more := len(items) - maxItems; more > 1 {
+			items = append(items[:maxItems], link{Text: fmt.Sprintf("and %d more", more), URL: base + "/manifest"})
+		}
+		if len(items) == 0 {
+			items = unlinked(otherwise)
+		}
+		aspects = append(aspects, aspect{name, items})
+	}
+	var services, labels []link
+	for _, service := range s.GetServices() {
+		item := link{Text: service.GetName()}
+		if service.GetState() == "stopped" {
+			item.Text += " (stopped)"
+		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool)) {
+			item.URL = base + "/logs?unit=" + url.QueryEscape(unit)
+		}
+		services = append(services, item)
+	}
+	for _, key := range slices.Sorted(maps.Keys(pool.GetMetadata().GetLabels())) {
+		label := key + "=" + pool.GetMetadata().GetLabels()[key]
+		labels = append(labels, link{Text: label, URL: "/pools?labels=" + url.QueryEscape(label)})
+	}
+	image := s.GetImage()
+	add("System", "unknown", unlinked(strings.TrimSpace(s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease()),
+		cmp.Or(image.GetId(), image.GetName(), image.GetFamily()), text.Count(len(s.GetPackages()), "package"), text.Count(len(s.GetFiles()), "file")))
+	add("Hardware", "the provider's default", unlinked(hardwareOf(s)...))
+	add("Provider", "", unlinked(placesOf(s)...))
+	add("Services", "none", services)
+	add("Ports", "", unlinked(portsOf(s.GetFirewall())...))
+	add("Labels", "none", labels)
+	return aspects
+}
+
+// unlinked makes items of the texts that are not empty.
+func unlinked(texts ...string) (items []link) {
+	for _, t := range texts {
+		if t != "" {
+			items = append(items, link{Text: t})
+		}
+	}
+	return items
+}
+
+func hardwareOf(s *provisionrv1.PoolSpec) []string {
+	h := s.GetHardware()
+	parts := []string{strings.Join(h.GetTypes(), " or "), h.GetArchitecture()}
+	if n := h.GetCpus(); n > 0 {
+		parts = append(parts, text.Count(int(n), "CPU"))
+	}
+	if n := h.GetMemoryMib(); n > 0 {
+		parts = append(parts, findings.Bytes(uint64(n)<<20)+" memory")
+	}
+	if n := cmp.Or(h.GetRootDisk().GetSizeGib(), h.GetDiskGib()); n > 0 {
+		parts = append(parts, fmt.Sprintf("%d GiB root disk", n))
+	}
+	for _, d := range h.GetDisks() {
+		kind := "disk"
+		if d.GetKeep() {
+			kind = "kept disk"
+		}
+		parts = append(parts, fmt.Sprintf("%d GiB %s", d.GetSizeGib(), kind))
+	}
+	if s.GetSpot() != nil {
+		parts = append(parts, "spot")
+	}
+	return parts
+}
+
+func placesOf(s *provisionrv1.PoolSpec) (places []string) {
+	for _, provider := range spec.Providers(s) {
+		at := spec.At(s, provider)
+		if at.GetNetwork() != "" {
+			provider += " on network " + at.GetNetwork()
+		}
+		if zones := at.GetPlacement().GetZones(); len(zones) > 0 {
+			provider += " (" + strings.Join(zones, ", ") + ")"
+		}
+		places = append(places, provider)
+	}
+	return places
+}
+
+func portsOf(f *provisionrv1.Firewall) (ports []string) {
+	if f.GetDisabled() {
+		return []string{"all: the firewall is disabled"}
+	}
+	for _, rule := range f.GetRules() {
+		what := strings.TrimPrefix(strings.Join(rule.GetPorts(), ",")+"/"+cmp.Or(rule.GetProtocol(), "tcp"), "/")
+		if rule.GetDrop() {
+			what += " dropped"
+		}
+		ports = append(ports, what+" from "+strings.Join(rule.GetFrom(), " and "))
+	}
+	return append(ports, "ssh from "+cmp.Or(strings.Join(f.GetSshFrom(), " and "), "any"))
+}
+
+func manifestOf(pool *provisionrv1.Pool) ([]byte, error) {
+	return spec.Manifest(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}})
+}
+
+func poolManifest(_ context.Context, _ *request, pool *provisionrv1.Pool, p *page) error {
+	manifest, err := manifestOf(pool)
+	p.view, p.Command = "manifest", command("get pool", nameOf(pool), "-o", "manifest")
+	p.Data = struct{ Pool, Text string }{nameOf(pool), string(manifest)}
+	return err
+}
+
+func (c *console) downloadManifest(w http.ResponseWriter, req *http.Request) {
+	session, err := c.authenticate(req)
+	if err != nil {
+		http.Error(w, "sign in first", http.StatusUnauthorized)
+		return
+	}
+	r := &request{console: c, Request: req, session: session}
+	var manifest []byte
+	pool, err := r.getPool(auth.NewContext(req.Context(), session), r.name())
+	if err == nil {
+		manifest, err = manifestOf(pool)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
+		return
+	}
+	w.Header().Set("Content-Type", "application/yaml")
+	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": nameOf(pool) + ".yaml"}))
+	_, _ = w.Write(manifest) // A failure means that the browser is gone.
+}
