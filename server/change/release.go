@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/waveplan"
 )
 
 // release gives the newest generation to the next machines.
@@ -67,7 +69,7 @@ func (w *planner) releaseToFailing(has int, others []Slot) bool {
 	// room is how many more may get this generation, and fresh how many more may leave the settled one.
 	room, fresh := len(others), len(others)
 	if w.NeedsApproval() {
-		room = UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - has
+		room = waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - has
 		fresh = room - len(slices.DeleteFunc(slices.Clone(others), func(s Slot) bool { return !w.ahead(s) }))
 	}
 	var machines []string
@@ -137,7 +139,7 @@ func (w *planner) releaseWave(has int, others []Slot) {
 	// The waves go around a held machine, and the generation is not settled before it has followed.
 	left := len(others)
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
-	next := others[:min(len(others), UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
+	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
 	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
 	if len(next) == left && !slices.ContainsFunc(others, ignoresTurns) {
 		w.step(Step{Op: Release})

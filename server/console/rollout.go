@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/attention"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 )
 
 // maxWaves bounds the waves that are drawn. The last one stands for all the rest.
@@ -108,7 +108,7 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 func waves(policy []string, size, done int, halted bool) []wave {
 	var all []wave
 	for from := 0; from < size; {
-		name, to := fmt.Sprint("Wave ", len(all)+1), change.UpTo(policy, size, from)
+		name, to := fmt.Sprint("Wave ", len(all)+1), waveplan.UpTo(policy, size, from)
 		if len(all) == maxWaves-1 && to < size {
 			name, to = "Later waves", size
 		}

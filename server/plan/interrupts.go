@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -123,7 +123,7 @@ func (e *Sample) where(n int, byTurns bool, turns []time.Duration) string {
 		line += fmt.Sprintf(", %d at a time", together)
 	}
 	if r := e.pool.GetRollout(); r.GetSettled() != e.pool.GetMetadata().GetGeneration() {
-		line += fmt.Sprintf(", in %d waves", change.Waves(e.pool.GetSpec().GetRollout(), int(state.Members(e.pool))))
+		line += fmt.Sprintf(", in %d waves", waveplan.Count(e.pool.GetSpec().GetRollout().GetWaves(), int(state.Members(e.pool))))
 	}
 	if byTurns && len(turns) > 0 {
 		turns = slices.Sorted(slices.Values(turns))

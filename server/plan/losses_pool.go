@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/firewall"
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 )
 
 // accounts lists the access that accounts on a pool's machines lose and gain.
@@ -173,7 +173,7 @@ func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
 		l.add("rollout.pause is removed: this change and later ones reach all machines without approval")
 	}
 	firstWave := func(s *provisionrv1.PoolSpec) int {
-		return change.UpTo(s.GetRollout().GetWaves(), int(is.GetSize()), 0)
+		return waveplan.UpTo(s.GetRollout().GetWaves(), int(is.GetSize()), 0)
 	}
 	if before, now := firstWave(was), firstWave(is); now > before {
 		l.add("the first wave, which is neither tried nor approved beforehand, grows from %d to %d machines", before, now)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -77,7 +77,7 @@ func orderOf(pool *provisionrv1.Pool) string {
 	if len(policy.GetLast()) > 0 {
 		order += ", but those that rollout.last picks go last"
 	}
-	if waves := change.Waves(policy, int(pool.GetSpec().GetSize())); waves > 1 && state.Wanted(pool, nil) != pool.GetMetadata().GetGeneration() {
+	if waves := waveplan.Count(policy.GetWaves(), int(pool.GetSpec().GetSize())); waves > 1 && state.Wanted(pool, nil) != pool.GetMetadata().GetGeneration() {
 		order += fmt.Sprintf(", in %d waves", waves)
 		if policy.GetPause() {
 			order += ", with a pause after the first"

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 )
 
 // Describe returns one line for each step of a prepared run, with the machines of each wave.
@@ -92,7 +92,7 @@ func (p *planner) describeWaves(index uint32, work *provisionrv1.MachineWork) st
 	}
 	var waves []string
 	for from := 0; from < len(names); {
-		to := change.UpTo(work.GetWaves(), len(names), from)
+		to := waveplan.UpTo(work.GetWaves(), len(names), from)
 		waves = append(waves, strings.Join(names[from:to], ", "))
 		from = to
 	}

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 )
 
 // commandUser is the account under which agents run commands and checks.
@@ -28,7 +28,7 @@ func (s *stepDraft) machines() {
 	for from := 0; from < len(names); {
 		to := len(names)
 		if len(work.GetWaves()) > 0 {
-			to = change.UpTo(work.GetWaves(), finished+len(names), finished+from) - finished
+			to = waveplan.UpTo(work.GetWaves(), finished+len(names), finished+from) - finished
 		}
 		s.out.Waves = append(s.out.Waves, &provisionrv1.PlannedWave{Machines: names[from:to]})
 		from = to

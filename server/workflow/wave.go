@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/runstate"
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -81,7 +81,7 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 	}
 	// The half-done machines of an undo have their turns already, and the pool may not be healthy while any of them waits.
 	if halfDone := w.step.GetUndoes() && len(wave) > 0 && wave[0].GetStarted() != nil; w.inTurns() && !halfDone {
-		size := change.UpTo(w.work.GetWaves(), finished+len(pending), finished) - finished
+		size := waveplan.UpTo(w.work.GetWaves(), finished+len(pending), finished) - finished
 		wave = wave[:min(size, len(wave))]
 	}
 	for _, m := range wave {

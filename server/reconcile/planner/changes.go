@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/change"
@@ -224,7 +225,7 @@ func (b *budget) watching(p *planner, m *provisionrv1.Machine) bool {
 				proven++
 			}
 		}
-		b.firstWave = new(proven < change.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
+		b.firstWave = new(proven < waveplan.UpTo(policy.GetWaves(), int(state.Members(b.pool)), 0))
 	}
 	until := cmp.Or(known.SteadySince, p.now).Add(change.Watch(policy))
 	if !*b.firstWave || p.due(until) {

@@ -1,10 +1,9 @@
-package change
+// Package waveplan divides machines into the waves of a rollout or a workflow, for servers and the command line alike.
+package waveplan
 
 import (
 	"strconv"
 	"strings"
-
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // defaultWaves are one machine, then all others.
@@ -22,13 +21,9 @@ func UpTo(waves []string, size, has int) int {
 	return min(sum, size)
 }
 
-// Waves returns the number of waves that a change needs to reach size machines.
-func Waves(policy *provisionrv1.RolloutPolicy, size int) int {
-	n := 0
-	for has := 0; has < size; n++ {
-		has = UpTo(policy.GetWaves(), size, has)
-	}
-	return n
+// Count returns the number of waves that a change needs to reach size machines.
+func Count(waves []string, size int) int {
+	return Number(waves, size, size)
 }
 
 // waveSize returns how many machines a wave has: 10% of five is one.
@@ -42,4 +37,13 @@ func waveSize(wave string, size int) int {
 		n = (n*size + 99) / 100
 	}
 	return max(1, n)
+}
+
+// Number returns the wave, from 1, that brings a change to has of size machines.
+func Number(waves []string, size, has int) int {
+	n := 0
+	for reached := 0; reached < min(has, size); n++ {
+		reached = UpTo(waves, size, reached)
+	}
+	return n
 }
