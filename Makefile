@@ -11,6 +11,8 @@ LDFLAGS  := -s -w -X github.com/provisionr/provisionr/internal/version.Version=$
 GOBUILD  := go build -trimpath -ldflags='$(LDFLAGS)'
 GOARCH   := $(shell go env GOARCH)
 TAGS     :=
+BUNDLE   := server/console/assets/built/editor.js
+NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
@@ -56,7 +58,7 @@ rootfs: prerequisites
 
 .PHONY: test
 test: ## Run the tests: each capability once
-	@GOAL=1800 tools/stages 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
+	@GOAL=1800 tools/stages prerequisites 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
 
 # Machines leave the processors idle while they wait. Work without deadlines takes that time.
 .PHONY: meanwhile
@@ -70,7 +72,7 @@ prerequisites: ## Install what building and the demo need (Debian packages)
 	@tools/prerequisites
 
 .PHONY: build
-build: agent ## Build the server and CLI, the agent and its helper, into bin/
+build: agent editor ## Build the server and CLI, the agent and its helper, into bin/
 	@echo "building bin/provisionr (the first time takes a few minutes)"
 	@$(GOBUILD) -tags '$(TAGS)' -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
@@ -79,6 +81,15 @@ build: agent ## Build the server and CLI, the agent and its helper, into bin/
 agent: ## Build the agent alone
 	@echo "building the agent"
 	@$(GOBUILD) -o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
+
+.PHONY: editor
+editor: $(BUNDLE) ## Bundle the console's manifest editor, which the server embeds (needs npm)
+
+# Where prerequisites are being installed at the same time, npm may be one of them.
+$(BUNDLE): $(wildcard $(addprefix server/console/editor/,*.ts *.json bundle.mjs)) | $(if $(filter rootfs,$(MAKECMDGOALS)),prerequisites)
+	@command -v npm >/dev/null || { echo "the console's editor needs npm: run 'make prerequisites', or install Node.js 18 or newer" >&2; exit 1; }
+	@echo "building the console's editor"
+	@cd server/console/editor && $(NPM_CI) --omit=dev >/dev/null && node bundle.mjs
 
 .PHONY: cli
 cli: ## Build the command line without the server, into bin/
@@ -99,7 +110,7 @@ TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 DIST    ?= dist
 
 .PHONY: release
-release: ## Build archives, Debian and RPM packages, SBOMs and checksums for TARGETS, into dist/
+release: editor ## Build archives, Debian and RPM packages, SBOMs and checksums for TARGETS, into dist/
 	@tools/release/run $(DIST) $(VERSION) $(TARGETS)
 
 ##@ Develop
@@ -109,13 +120,18 @@ check: ## Check what has changed since BASE (default: the last commit) within a 
 	@tools/check $${BASE:-HEAD}
 
 .PHONY: lint
-lint: ## Check formatting, shellcheck, vet, staticcheck, and that generated files are current
+lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor, and that generated files are current
 	@files=$$(tools/sources '*.go' | xargs -0 gofmt -l); test -z "$$files" || { echo "run gofmt -w on:"; echo "$$files"; exit 1; }
 	tools/shellcheck
 	go vet -tags machine,long,openstack,power ./...
 	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,power ./...
 	cd client/terraform && go vet ./... && $(LAZY) $$(cd ../.. && $(TOOL) -n staticcheck) ./...
 	@tools/generated-is-current
+
+# Bundling removes the checkers from node_modules, so it goes first.
+.PHONY: lint-editor
+lint-editor: editor
+	cd server/console/editor && $(NPM_CI) && npm run --silent lint
 
 .PHONY: generate
 generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the references in docs/
@@ -326,4 +342,4 @@ clean-cache: ## Remove the cached packages, root file systems, images and contro
 
 .PHONY: clean
 clean: ## Remove what was built
-	rm -rf $(BIN) dist
+	rm -rf $(BIN) dist $(dir $(BUNDLE)) server/console/editor/node_modules

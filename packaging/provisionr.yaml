@@ -12,6 +12,7 @@ contents:
   - {src: packaging/sysusers.conf, dst: /usr/lib/sysusers.d/provisionr.conf}
   - {src: packaging/root.conf, dst: /usr/share/provisionr/root.conf}
   - {src: LICENSE, dst: /usr/share/doc/provisionr/copyright}
+  - {src: editor-licenses.txt, dst: /usr/share/doc/provisionr/editor-licenses.txt}
 scripts:
   postinstall: packaging/postinstall
   preremove: packaging/preremove

@@ -40,7 +40,8 @@ type Config struct {
 
 type console struct {
 	Config
-	views views
+	views  views
+	assets assets
 
 	access    provisionrv1.AccessServiceClient
 	cluster   provisionrv1.ClusterServiceClient
@@ -60,8 +61,12 @@ func New(config Config) (http.Handler, error) {
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot load the console's templates: %w", err)
 	}
+	assets, err := loadAssets(files)
+	if err != nil {
+		return nil, errs.New(errs.Internal, "cannot load the console's assets: %w", err)
+	}
 	c := &console{
-		Config: config, views: views,
+		Config: config, views: views, assets: assets,
 		access:    provisionrv1.NewAccessServiceClient(config.API),
 		cluster:   provisionrv1.NewClusterServiceClient(config.API),
 		events:    provisionrv1.NewEventServiceClient(config.API),

@@ -3,9 +3,7 @@ package console
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"embed"
-	"fmt"
 	"html/template"
 	"io/fs"
 	"net/http"
@@ -69,6 +67,8 @@ type document struct {
 	Section      string
 	Theme, Times string
 	Now          time.Time
+	// Editor is the address of the manifest editor's script, if there is one.
+	Editor string
 }
 
 func errorPage(err error) *page {
@@ -105,7 +105,7 @@ var parseViews = sync.OnceValues(func() (views, error) {
 func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *frame) {
 	d := document{
 		Page: p, Frame: f, URL: r.URL, Section: r.URL.Path,
-		Theme: cookie(r, themeCookie), Times: cookie(r, timesCookie), Now: time.Now().UTC(),
+		Theme: cookie(r, themeCookie), Times: cookie(r, timesCookie), Now: time.Now().UTC(), Editor: c.assets.editorURL(),
 	}
 	if len(p.Parents) > 0 {
 		d.Section = p.Parents[0].URL
@@ -124,17 +124,4 @@ func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *fra
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(cmp.Or(p.status, http.StatusOK))
 	_, _ = body.WriteTo(w) // A failure means that the browser is gone.
-}
-
-// serveAsset sends a style sheet, script or image, which the browser revalidates by its hash.
-func serveAsset(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("name")
-	data, err := files.ReadFile("assets/" + name)
-	if err != nil {
-		http.NotFound(w, r)
-		return
-	}
-	w.Header().Set("ETag", fmt.Sprintf(`"%.8x"`, sha256.Sum256(data)))
-	w.Header().Set("Cache-Control", "no-cache")
-	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(data))
 }

@@ -71,7 +71,8 @@ func (c *console) routes() http.Handler {
 		mux.Handle("GET "+path, c.serve(a.show))
 		mux.Handle("POST "+path, c.serve(a.submit))
 	}
-	mux.HandleFunc("GET /assets/{name}", serveAsset)
+	mux.Handle("GET /assets/", c.assets)
+	mux.HandleFunc("GET /assets/theme.css", serveTheme)
 	mux.HandleFunc("GET /pools/{name}/manifest.yaml", c.downloadManifest)
 	mux.HandleFunc("GET /runs/{name}/output.txt", c.streamOutput(downloadOutput))
 	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.streamOutput(followOutput))

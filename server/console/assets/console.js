@@ -1,4 +1,5 @@
 // Adds live updates, copy buttons and a keyboard shortcut to pages that work without them.
+import { edit } from "./editing.js";
 import { follow } from "./live.js";
 import { followOutput } from "./output.js";
 
@@ -31,10 +32,13 @@ for (const type of ["click", "keydown"]) {
 }
 
 document.addEventListener("keydown", (event) => {
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || document.activeElement?.matches("input, textarea, select")) return;
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || document.activeElement?.matches("input, textarea, select, .editor")) return;
   event.preventDefault();
   document.getElementById("search")?.focus();
 });
+
+const manifest = document.querySelector("textarea[data-editor]");
+if (manifest instanceof HTMLTextAreaElement) edit(manifest, document.documentElement.dataset.editorScript);
 
 const page = document.getElementById("page");
 const offline = document.getElementById("offline");

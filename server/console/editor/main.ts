@@ -1,0 +1,81 @@
+// The manifest editor. It stands in for a textarea, which stays in the form and always has the editor's text.
+import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
+import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
+import { yaml } from "@codemirror/lang-yaml";
+import { bracketMatching } from "@codemirror/language";
+import { searchKeymap } from "@codemirror/search";
+import { drawSelection, EditorView, highlightActiveLine, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
+import { completeManifest } from "./complete";
+import { showProblems } from "./problems";
+import type { Schema } from "./schema";
+import { theme } from "./theme";
+
+const KEYS = "Ctrl+Space suggests fields and values. Tab indents; press Escape first to leave the editor with it.";
+
+/** Replaces a textarea, whose attribute data-check is the address that checks its form. */
+export function enhance(textarea: HTMLTextAreaElement) {
+  const { form, labels, dataset } = textarea;
+  if (!form || !dataset.check) throw new Error("the editor needs a form and the attribute data-check");
+
+  const host = element("div", { className: "editor" });
+  const problems = element("ul", { className: "problems" });
+  const status = element("div", { role: "status" });
+  status.append(problems);
+  textarea.after(host, element("small", { className: "keys", textContent: KEYS }), status);
+
+  // In a shadow root CodeMirror adopts its style sheet. Elsewhere it adds a style element, which the content security policy forbids.
+  const root = host.attachShadow({ mode: "open" });
+  const view = new EditorView({
+    root,
+    parent: root,
+    doc: textarea.value,
+    selection: { anchor: textarea === document.activeElement ? textarea.selectionStart : 0 },
+    extensions: [
+      theme,
+      yaml(),
+      lineNumbers(),
+      history(),
+      drawSelection(),
+      highlightActiveLine(),
+      highlightSpecialChars(),
+      bracketMatching(),
+      closeBrackets(),
+      EditorView.lineWrapping,
+      autocompletion({ override: [completeManifest(fetchSchema())], icons: false }),
+      showProblems(form, dataset.check, problems),
+      keymap.of([
+        { key: "Tab", run: acceptCompletion },
+        indentWithTab,
+        ...closeBracketsKeymap,
+        ...defaultKeymap,
+        ...historyKeymap,
+        ...searchKeymap,
+      ]),
+      // References to IDs do not leave a shadow root, so the texts are repeated.
+      EditorView.contentAttributes.of({ "aria-label": labels[0]?.textContent?.trim() ?? "", "aria-description": KEYS, tabindex: "0" }),
+      EditorView.updateListener.of(({ docChanged, state }) => {
+        if (docChanged) textarea.value = state.doc.toString();
+      }),
+    ],
+  });
+
+  if (textarea === document.activeElement) view.focus();
+  textarea.hidden = true;
+  textarea.required = false; // A browser cannot point at a hidden field, and would refuse the form in silence.
+  for (const label of labels) label.addEventListener("click", () => view.focus());
+  // After the Back button, a browser may restore the textarea later than the editor starts.
+  addEventListener("pageshow", () => {
+    if (textarea.value !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: textarea.value } });
+  });
+}
+
+function element(tag: string, properties: Partial<HTMLElement>): HTMLElement {
+  return Object.assign(document.createElement(tag), properties);
+}
+
+/** Without the schema the editor works, and suggests nothing. */
+function fetchSchema(): Promise<Schema> {
+  return fetch("/assets/manifest.schema.json")
+    .then((response) => response.json())
+    .catch(() => ({}));
+}
