@@ -29,6 +29,7 @@ func (r *request) navigation() navigation {
 			section("Cluster", "/cluster", provisionrv1.ClusterService_ListMembers_FullMethodName),
 			section("Audit", "/audit", provisionrv1.ClusterService_ListAuditRecords_FullMethodName),
 			section("Users and tokens", "/access", provisionrv1.AccessService_ListUsers_FullMethodName),
+			[]link{{Text: "API reference", URL: "/docs"}},
 		)},
 	}
 	return navigation{

@@ -2,9 +2,7 @@ package rest
 
 import (
 	"bytes"
-	"crypto/sha256"
 	_ "embed"
-	"encoding/base64"
 	"html/template"
 	"net/http"
 	"path"
@@ -23,12 +21,10 @@ var (
 	openAPI []byte
 	//go:embed page.html
 	pageTemplate string
-	//go:embed page.css
-	style string
 )
 
 // RegisterReference adds the OpenAPI 3.1 document, which tools/protogen generates, the Swagger 2 document and a reference page to mux.
-// None needs a caller: they say nothing about the cluster. The page has no scripts and loads nothing else.
+// None needs a caller: they say nothing about the cluster. The page has no scripts, and loads only the console's styles and logo.
 func RegisterReference(mux *http.ServeMux) {
 	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -38,8 +34,7 @@ func RegisterReference(mux *http.ServeMux) {
 		w.Header().Set("Content-Type", "application/yaml")
 		_, _ = w.Write(openAPI) // A failure means that the client is gone.
 	})
-	page, hash := sync.OnceValues(render), sha256.Sum256([]byte(style))
-	policy := "default-src 'none'; frame-ancestors 'none'; style-src 'sha256-" + base64.StdEncoding.EncodeToString(hash[:]) + "'"
+	page := sync.OnceValues(render)
 	mux.HandleFunc("GET /docs", func(w http.ResponseWriter, _ *http.Request) {
 		html, err := page()
 		if err != nil {
@@ -47,7 +42,7 @@ func RegisterReference(mux *http.ServeMux) {
 			return
 		}
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		w.Header().Set("Content-Security-Policy", policy)
+		w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; img-src 'self'; frame-ancestors 'none'")
 		_, _ = w.Write(html)
 	})
 }
@@ -58,7 +53,6 @@ func render() ([]byte, error) {
 		return nil, err
 	}
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"style":    func() template.CSS { return template.CSS(style) },
 		"status":   func(kind string) int { return errs.Kind(kind).HTTPStatus() },
 		"base":     path.Base,
 		"contains": slices.Contains[[]string],

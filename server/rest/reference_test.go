@@ -2,11 +2,12 @@ package rest
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestPageIsCompleteAndSelfContained(t *testing.T) {
+func TestPageIsCompleteAndLinksOnlyToItsServer(t *testing.T) {
 	page, err := render()
 	if err != nil {
 		t.Fatal(err)
@@ -29,8 +30,14 @@ func TestPageIsCompleteAndSelfContained(t *testing.T) {
 			t.Errorf("the page describes %s %d times", id, ids[id])
 		}
 	}
+	indexed := find(`<li><a href="#(\w+)"`, page)
+	for _, id := range find(`operationId: (\w+)`, openAPI) {
+		if !slices.Contains(indexed, id) {
+			t.Errorf("the index lacks %s", id)
+		}
+	}
 	for _, link := range find(` (?:href|src)="([^"]+)"`, page) {
-		if ids[strings.TrimPrefix(link, "#")] == 0 && link != "/" && link != "/openapi.yaml" {
+		if ids[strings.TrimPrefix(link, "#")] == 0 && link != "/" && link != "/openapi.yaml" && !strings.HasPrefix(link, "/assets/") {
 			t.Errorf("the link %s leads nowhere, or elsewhere", link)
 		}
 	}
