@@ -146,6 +146,8 @@ type Config struct {
 	Fault func() error
 	// SignIn signs people in. Default: the service is not offered.
 	SignIn provisionrv1.SignInServiceServer
+	// SignInLink makes a link to a page of the console for the caller in the context. Default: there are none.
+	SignInLink func(ctx context.Context, page string) (*provisionrv1.CreateSignInLinkResponse, error)
 	// Routes are further handlers for authenticated callers, by ServeMux pattern. They check roles themselves. Default: none.
 	Routes map[string]http.HandlerFunc
 	// RequestContext returns the context in which to serve a request. Default: the request's own.

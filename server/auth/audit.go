@@ -30,7 +30,7 @@ var targetFields = []protoreflect.Name{
 // audited reports whether a method is recorded even when it is allowed. Reads that viewers may make are not.
 func (d *Door) audited(method string) bool {
 	switch method {
-	case provisionrv1.AccessService_EndSession_FullMethodName:
+	case provisionrv1.AccessService_EndSession_FullMethodName, provisionrv1.AccessService_CreateSignInLink_FullMethodName:
 		return true
 	case provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName:
 		return false // See AuditSignIn.
@@ -48,6 +48,9 @@ func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error
 	if session != nil {
 		r.Caller = &provisionrv1.Caller{Name: session.GetUser(), Kind: string(pki.User)}
 		r.Credential = cmp.Or(session.GetSession().GetClaim(), "token "+session.GetSession().GetToken())
+		if cert := session.GetSession().GetCertificate(); cert != nil {
+			r.Credential = "certificate " + cert.GetSerial()
+		}
 	}
 	if err != nil {
 		r.Outcome, r.Target = string(errs.KindOf(err)), text.Clip(err.Error(), 512)
@@ -130,6 +133,8 @@ func issuedBy(resp any) string {
 	switch r := resp.(type) {
 	case *provisionrv1.CreateTokenResponse:
 		return "token/" + r.GetToken().GetMetadata().GetName()
+	case *provisionrv1.CreateSignInLinkResponse:
+		return "token/" + r.GetName()
 	case *provisionrv1.IssueCertificateResponse:
 		if chain, err := pki.ParseCerts([]byte(r.GetCertificate())); err == nil {
 			return "certificate/" + pki.Serial(chain[0])

@@ -110,7 +110,7 @@ func (d *Door) AuthenticateToken(token, remote string) (*Session, error) {
 		return nil, d.reject(remote, errs.New(errs.Unauthenticated, "cannot accept token: it is not a Provisionr token").
 			WithHint("tokens start with pvr_; send one as \"Authorization: Bearer TOKEN\", or as the password of Basic authentication"))
 	}
-	return d.authenticate(remote, func() (*Session, error) { return d.tokenSession(name, sum) })
+	return d.authenticate(remote, func() (*Session, error) { return d.tokenSession(name, sum, false) })
 }
 
 func (d *Door) authenticate(remote string, check func() (*Session, error)) (*Session, error) {
@@ -152,7 +152,7 @@ func (d *Door) certSession(chain []*x509.Certificate) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Credential, s.Expires = "certificate "+id.serial, chain[0].NotAfter
+	s.Credential, s.Expires, s.certificate = "certificate "+id.serial, chain[0].NotAfter, chain[0]
 	return s, nil
 }
 
@@ -190,12 +190,13 @@ func holds(user *provisionrv1.User, cert *x509.Certificate) bool {
 	return !pki.Issued(cert).Add(issuedEarly).Before(user.GetMetadata().GetCreated().AsTime())
 }
 
-func (d *Door) tokenSession(name string, sum [32]byte) (*Session, error) {
+// tokenSession returns the rights of a token, or else of the code of a sign-in link. Neither passes for the other.
+func (d *Door) tokenSession(name string, sum [32]byte, link bool) (*Session, error) {
 	const renew = "sign in with `provisionr login`, or ask an admin to run `provisionr token create`"
 	records := d.config.State()
 	token := records.Token(name)
 	// An unknown name and a wrong secret get the same answer.
-	if !sameHash(token.GetSecretSha256(), sum) {
+	if !sameHash(token.GetSecretSha256(), sum) || link != (token.GetLink() != nil) {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept token: it is unknown or wrong").WithHint(renew)
 	}
 	var expires time.Time
@@ -210,6 +211,9 @@ func (d *Door) tokenSession(name string, sum [32]byte) (*Session, error) {
 	}
 	if claim := token.GetSession().GetClaim(); claim != "" && !state.Admits(records.User(token.GetUser()), claim) {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept the session: user %q no longer lists %q", token.GetUser(), claim).WithHint(renew)
+	}
+	if why := d.originEnded(records, token); why != "" {
+		return nil, errs.New(errs.Unauthenticated, "cannot accept the session: %s", why).WithHint(renew)
 	}
 	s.restrictTo(token)
 	s.Credential, s.Token, s.Person, s.Expires = "token "+name, token, token.GetSession().GetPerson(), expires

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"crypto/x509"
 	"maps"
 	"slices"
 	"time"
@@ -24,6 +25,8 @@ type Session struct {
 
 	// grants are the roles on single pools that exceed the caller's role.
 	grants map[string]provisionrv1.Role
+	// certificate is the one that the caller presented, or nil for a token.
+	certificate *x509.Certificate
 	// remote is the caller's network address.
 	remote string
 	// check authenticates again with the same credential.

@@ -23,6 +23,9 @@ type Door interface {
 // Sessions signs people in. Package signin implements it.
 type Sessions interface {
 	WithToken(ctx context.Context, token, remote string) (*provisionrv1.NewSession, error)
+	// LinkHolder says as whom the code of a link signs in, and WithLink spends it.
+	LinkHolder(ctx context.Context, code, remote string) (string, error)
+	WithLink(ctx context.Context, code, remote string) (*provisionrv1.NewSession, error)
 	// Issuer returns the URL of the OpenID Connect issuer, or "" if there is none.
 	Issuer() string
 	Begin(ctx context.Context, redirectURL string) (authURL, attempt string, err error)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/http"
@@ -211,4 +212,23 @@ func TestRolloutPageTellsWhatWasRolledBack(t *testing.T) {
 	}
 	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "was rolled back by generation 2")
 	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "<b>web-1: service/nginx.service: unknown directive</b>")
+}
+
+func TestLinkIsSpentOnlyByAClickOnThisOrigin(t *testing.T) {
+	f := newFixture(t)
+	const link = "/sign-in/link?code=secret&next=/pools/web"
+	expect(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "Continue as eve")
+	expect(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "You will no longer be signed in as")
+	expect(t, f.send("GET", link, "Sec-Fetch-Site", "cross-site"), http.StatusOK, "Another site led you here")
+	expect(t, f.send("POST", link, "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "")
+	equal(t, f.writes, "[]")
+	equal(t, f.send("POST", link, "Sec-Fetch-Site", "same-origin").Header().Get("Location"), "/pools/web")
+	equal(t, f.writes, "[WithLink]")
+}
+
+func (f *fixture) LinkHolder(context.Context, string, string) (string, error) { return "eve", nil }
+
+func (f *fixture) WithLink(context.Context, string, string) (*provisionrv1.NewSession, error) {
+	f.writes = append(f.writes, "WithLink")
+	return &provisionrv1.NewSession{}, nil
 }

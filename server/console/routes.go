@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/server/signin"
 )
 
 func pages() map[string]handler {
@@ -80,6 +81,8 @@ func (c *console) routes() http.Handler {
 	mux.HandleFunc("POST /preferences", setPreferences)
 	mux.Handle("GET /sign-in", http.RedirectHandler("/", http.StatusSeeOther))
 	mux.HandleFunc("POST /sign-in", c.signInWithToken)
+	mux.HandleFunc("GET "+signin.LinkPath, c.confirmLink)
+	mux.HandleFunc("POST "+signin.LinkPath, c.signInWithLink)
 	mux.HandleFunc("GET /sign-in/oidc", c.beginOIDC)
 	mux.HandleFunc("GET "+callbackPath, c.finishOIDC)
 	mux.HandleFunc("POST /sign-out", c.signOut)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -16,6 +17,8 @@ const (
 	callbackPath = "/oidc/callback"
 	// attemptLife is how long a person may stay at the issuer.
 	attemptLife = 10 * time.Minute
+	// sessionTimeout bounds the wait for the cluster when a session begins or ends.
+	sessionTimeout = 10 * time.Second
 )
 
 var errNoCredential = errors.New("not signed in")
@@ -62,7 +65,7 @@ func (c *console) refuseSignIn(w http.ResponseWriter, r *http.Request, next stri
 
 func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
 	token, next := strings.TrimSpace(r.PostFormValue("token")), r.FormValue("next")
-	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), sessionTimeout)
 	defer cancel()
 	session, err := c.Sessions.WithToken(ctx, token, r.RemoteAddr)
 	switch errs.KindOf(err) {
@@ -76,6 +79,45 @@ func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	returnTo(w, next)
+}
+
+type linkView struct {
+	Code, Next string
+	// Holder is as whom the link signs in, and Present who else is signed in now.
+	Holder, Present string
+	// Foreign is true if a page of another origin led here.
+	Foreign bool
+}
+
+// confirmLink names the holder of a link and waits for a click. A preview therefore cannot spend the link, and another site cannot use
+// its own to make a person work as someone else.
+func (c *console) confirmLink(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), sessionTimeout)
+	defer cancel()
+	v := linkView{Code: r.FormValue("code"), Next: r.FormValue("next"), Foreign: strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")}
+	var err error
+	if v.Holder, err = c.Sessions.LinkHolder(ctx, v.Code, r.RemoteAddr); err != nil {
+		c.refuseSignIn(w, r, v.Next, err)
+		return
+	}
+	if session, err := c.authenticate(r); err == nil {
+		if present := cmp.Or(session.Person, session.Caller.GetName()); present != v.Holder {
+			v.Present = present
+		}
+	}
+	c.render(w, r, &page{view: "sign-in-link", Title: "Sign in", Data: v}, nil)
+}
+
+func (c *console) signInWithLink(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), sessionTimeout)
+	defer cancel()
+	session, err := c.Sessions.WithLink(ctx, r.PostFormValue("code"), r.RemoteAddr)
+	if err != nil {
+		c.refuseSignIn(w, r, r.FormValue("next"), err)
+		return
+	}
+	setCookie(w, r, sessionCookie, session.GetSecret(), day)
+	returnTo(w, r.FormValue("next"))
 }
 
 func callbackURL(r *http.Request) string { return "https://" + r.Host + callbackPath }
@@ -108,7 +150,7 @@ func (c *console) finishOIDC(w http.ResponseWriter, r *http.Request) {
 func (c *console) signOut(w http.ResponseWriter, r *http.Request) {
 	notice := "You are signed out."
 	if session, err := c.authenticate(r); err == nil {
-		ctx, cancel := context.WithTimeout(auth.NewContext(r.Context(), session), 10*time.Second)
+		ctx, cancel := context.WithTimeout(auth.NewContext(r.Context(), session), sessionTimeout)
 		defer cancel()
 		if _, err := c.access.EndSession(ctx, &provisionrv1.EndSessionRequest{}); err != nil {
 			notice = "This browser is signed out, but its credential stays valid until it expires: " + err.Error()

@@ -91,6 +91,9 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	}
 	switch kind := c.GetKind().(type) {
 	case *raftlogv1.Command_ApplyObjects:
+		if err := a.spendLink(kind.ApplyObjects.GetSpentLink()); err != nil {
+			return err
+		}
 		return a.applyObjects(kind.ApplyObjects.GetObjects(), kind.ApplyObjects.GetUids())
 	case *raftlogv1.Command_SetRecord:
 		return a.setRecord(kind.SetRecord)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -36,17 +37,33 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 	}
 	switch {
 	case len(own) >= maxSessionsPerOrigin:
-		a.Delete(slices.MinFunc(own, func(x, y *provisionrv1.Token) int { return x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()) }))
+		// A session expires together with those that it opened, which go first.
+		a.Delete(slices.MinFunc(own, func(x, y *provisionrv1.Token) int {
+			return cmp.Or(x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()), cmp.Compare(y.GetParent(), x.GetParent()))
+		}))
 	case others+len(own) >= maxSessions:
 		return full("sessions")
 	}
 	return nil
 }
 
-// deleteSessionsOf ends the sessions that were created from a token.
+// spendLink deletes the sign-in link that a request exchanges for a session, if it names one.
+func (a *applier) spendLink(name string) *errs.Error {
+	if name == "" {
+		return nil
+	}
+	link := a.Token(name)
+	if link.GetLink() == nil {
+		return errs.New(errs.Unauthenticated, "cannot sign in: the link has been used").WithHint("run `provisionr open` for a new one")
+	}
+	a.Delete(link)
+	return nil
+}
+
+// deleteSessionsOf ends the sessions that were created from a token or another session.
 func (a *applier) deleteSessionsOf(token *provisionrv1.Token) {
 	for _, t := range slices.Collect(a.TokensOf(token.GetUser())) {
-		if t.GetSession().GetToken() == token.GetMetadata().GetName() {
+		if name := token.GetMetadata().GetName(); t.GetSession().GetToken() == name || t.GetParent() == name {
 			a.Delete(t)
 		}
 	}

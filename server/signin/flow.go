@@ -29,7 +29,7 @@ func (s *Service) Finish(ctx context.Context, req *provisionrv1.FinishSignInRequ
 		s.config.Door.AuditSignIn(nil, remote, err)
 		return nil, err
 	}
-	return s.create(ctx, remote, token)
+	return s.create(ctx, remote, "", token)
 }
 
 func (s *Service) admit(ctx context.Context, req *provisionrv1.FinishSignInRequest) (*provisionrv1.Token, error) {

@@ -1,6 +1,7 @@
 package signin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"strings"
@@ -60,27 +61,52 @@ func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provis
 	if behind != nil {
 		return nil, behind
 	}
-	return s.create(ctx, remote, &provisionrv1.Token{
-		User: parent.GetUser(), Role: min(parent.GetRole(), state.HighestRole(s.config.State().User(parent.GetUser()))),
-		Pools: parent.GetPools(), Expires: parent.GetExpires(), Session: &provisionrv1.SessionOrigin{Token: parent.GetMetadata().GetName()},
-	})
+	token, err := s.sessionLike(caller)
+	if err != nil {
+		return nil, err
+	}
+	return s.create(ctx, remote, "", token)
 }
 
-// create gives a session its name, secret and expiry, and commits it.
-func (s *Service) create(ctx context.Context, remote string, token *provisionrv1.Token) (*provisionrv1.NewSession, error) {
-	id := strings.ToLower(rand.Text())
-	token.Metadata = &provisionrv1.Metadata{Name: "session-" + id[:12]}
-	if latest := time.Now().Add(Lifetime); token.Expires == nil || token.Expires.AsTime().After(latest) {
-		token.Expires = timestamppb.New(latest)
+// sessionLike describes a session that has the rights of a user's credential, and ends with it.
+func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err error) {
+	user, own := caller.Caller.GetName(), caller.Token
+	token := &provisionrv1.Token{
+		User: user, Role: min(cmp.Or(own.GetRole(), provisionrv1.Role_ROLE_ADMIN), state.HighestRole(s.config.State().User(user))),
+		Pools: own.GetPools(), Session: &provisionrv1.SessionOrigin{},
 	}
-	session := &provisionrv1.NewSession{Expires: token.Expires, User: token.User}
-	session.Secret, token.SecretSha256 = auth.NewToken(token.Metadata.Name)
-	_, err := s.config.Log.Do(ctx, &provisionrv1.Caller{Name: token.User, Kind: string(pki.User)}, id, &raftlogv1.Command{
-		Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(token)}, Uids: []string{id}}},
-	})
+	if !caller.Expires.IsZero() {
+		token.Expires = timestamppb.New(caller.Expires)
+	}
+	switch {
+	case own == nil:
+		token.Session.Certificate, err = s.config.Door.CertificateOf(caller)
+	case own.GetSession() == nil:
+		token.Session.Token = own.GetMetadata().GetName()
+	default:
+		token.Session, token.Parent = own.GetSession(), own.GetMetadata().GetName()
+	}
+	return token, err
+}
+
+// create bounds the lifetime of a session, and commits and audits it. It spends a link, unless that is "".
+func (s *Service) create(ctx context.Context, remote, link string, token *provisionrv1.Token) (*provisionrv1.NewSession, error) {
+	token.Expires = within(Lifetime, token.Expires)
+	secret, err := s.commit(ctx, "session", token, link)
 	s.config.Door.AuditSignIn(token, remote, err)
 	if err != nil {
 		return nil, err
 	}
-	return session, nil
+	return &provisionrv1.NewSession{Secret: secret, Expires: token.Expires, User: token.User}, nil
+}
+
+// commit gives a token a name that begins with its kind, and a secret, and stores it.
+func (s *Service) commit(ctx context.Context, kind string, token *provisionrv1.Token, spentLink string) (secret string, err error) {
+	id := strings.ToLower(rand.Text())
+	token.Metadata = &provisionrv1.Metadata{Name: kind + "-" + id[:12]}
+	secret, token.SecretSha256 = auth.NewToken(token.Metadata.Name)
+	apply := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(token)}, Uids: []string{id}, SpentLink: spentLink}
+	caller := &provisionrv1.Caller{Name: token.User, Kind: string(pki.User)}
+	_, err = s.config.Log.Do(ctx, caller, id, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: apply}})
+	return secret, err
 }

@@ -37,6 +37,7 @@ type rig struct {
 	t     *testing.T
 	fsm   *fsm.FSM
 	index uint64
+	roots []*x509.Certificate
 	trail []*provisionrv1.AuditRecord
 }
 
@@ -44,7 +45,7 @@ func newRig(t *testing.T, o OIDC) *rig {
 	store, log := state.New(), slog.New(slog.DiscardHandler)
 	r := &rig{t: t, fsm: fsm.New(store, fsm.Level, log)}
 	door, err := auth.New(auth.Config{
-		State: func() auth.Records { return store.Read() }, Roots: func() []*x509.Certificate { return nil }, Logger: log,
+		State: func() auth.Records { return store.Read() }, Roots: func() []*x509.Certificate { return r.roots }, Logger: log,
 		Audit: func(record *provisionrv1.AuditRecord) { r.trail = append(r.trail, record) },
 	})
 	r.ok(err)

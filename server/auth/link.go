@@ -1,0 +1,53 @@
+package auth
+
+import (
+	"crypto/x509"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// CheckLink returns the record of a sign-in link's code, if the link and the credential behind it are still valid. It spends nothing.
+func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
+	name, sum, _ := parseToken(code)
+	s, err := d.authenticate(remote, func() (*Session, error) {
+		if s, err := d.tokenSession(name, sum, true); err == nil {
+			return s, nil
+		}
+		return nil, errs.New(errs.Unauthenticated, "cannot sign in: the link has been used, has expired or is incomplete").
+			WithHint("run `provisionr open` for a new one")
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.Token, nil
+}
+
+// CertificateOf identifies the certificate that a caller presented, so that a session can end with it.
+func (d *Door) CertificateOf(s *Session) (*provisionrv1.CertificateOrigin, error) {
+	for _, root := range d.config.Roots() {
+		if s.certificate != nil && s.certificate.CheckSignatureFrom(root) == nil {
+			return &provisionrv1.CertificateOrigin{
+				Serial: pki.Serial(s.certificate), Fingerprint: pki.CertFingerprint(s.certificate), Authority: pki.SPKIPin(root),
+			}, nil
+		}
+	}
+	return nil, errs.New(errs.Unauthenticated, "cannot accept %s: its authority is retired", s.Credential)
+}
+
+// originEnded says why a session has lost what it began with, or returns "". The state machine deletes the sessions of a deleted token.
+func (d *Door) originEnded(records Records, token *provisionrv1.Token) string {
+	cert := token.GetSession().GetCertificate()
+	issuer := func(root *x509.Certificate) bool { return pki.SPKIPin(root) == cert.GetAuthority() }
+	switch {
+	case token.GetParent() != "" && records.Token(token.GetParent()) == nil:
+		return "the session that opened it has ended"
+	case cert != nil && records.Revoked(cert.GetSerial(), cert.GetFingerprint()):
+		return "certificate " + cert.GetSerial() + " was revoked"
+	case cert != nil && !slices.ContainsFunc(d.config.Roots(), issuer):
+		return "the authority of certificate " + cert.GetSerial() + " is retired"
+	}
+	return ""
+}
