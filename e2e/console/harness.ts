@@ -41,7 +41,7 @@ export function newToken(role: string, ...flags: string[]) {
 
 export const follow = (page: Page, name: string | RegExp) => page.getByRole("link", { name, exact: true }).first().click();
 export async function more(page: Page, name: string) {
-  await page.locator("#more summary").click();
+  await page.locator("#more-actions summary").click();
   await follow(page, name);
 }
 export const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();

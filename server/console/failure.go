@@ -59,7 +59,15 @@ func (r *request) logsOf(pool, machine, unit string) string {
 	if machine == "" || unit == "" || !r.may(provisionrv1.MachineService_Exec_FullMethodName, pool) {
 		return ""
 	}
-	return "/machines/" + url.PathEscape(machine) + "/logs?unit=" + url.QueryEscape(unit)
+	return "/machines/" + url.PathEscape(machine) + logsPath(unit)
+}
+
+// logsPath leads from a pool or machine to the logs of a unit. Those of a timer are its job's.
+func logsPath(unit string) string {
+	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
+		unit = name + ".service"
+	}
+	return "/logs?unit=" + url.QueryEscape(unit)
 }
 
 // unitOf returns the systemd unit that is the subject of a failure, if any. Other subjects of the kind service have no suffix.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -60,6 +61,7 @@ type machineView struct {
 	// Usage is nil for a machine that is gone.
 	Usage    *usageView
 	Failures []evidence
+	History  []*provisionrv1.ExplanationStep
 	Boot     []bar
 	Tasks    []task
 }
@@ -85,6 +87,10 @@ func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	for _, warning := range m.GetStatus().GetWarnings() {
 		v.Warnings = append(v.Warnings, r.failureOn(m, warning))
 	}
+	// The failure's evidence is folded beneath its cause.
+	v.History = filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool {
+		return !slices.Contains(m.GetStatus().GetFailure().GetEvidence(), strings.TrimSpace(s.GetText()))
+	})
 	p.Data = v
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
 }

@@ -129,5 +129,6 @@ func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
 		equal(t, strings.Contains(rollout.Body.String(), "provisionr rollout undo web") != allowed, "true")
 		equal(t, strings.Contains(rollout.Body.String(), "/pools/web/delete") == allowed, "true")
 	}
+	equal(t, logsPath("timer-tidy.timer"), "/logs?unit=timer-tidy.service")
 	equal(t, unitOf(&provisionrv1.Failure{Subject: "service/left"})+unitOf(&provisionrv1.Failure{Subject: "file//etc/a.service"}), "")
 }

@@ -47,7 +47,7 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 		if service.GetState() == "stopped" {
 			item.Text += " (stopped)"
 		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool)) {
-			item.URL = base + "/logs?unit=" + url.QueryEscape(unit)
+			item.URL = base + logsPath(unit)
 		}
 		services = append(services, item)
 	}
