@@ -14,11 +14,17 @@ import (
 
 type namesView struct {
 	Zones []*provisionrv1.Zone
-	// Serials holds the SOA serial of each zone, by domain.
-	Serials map[string]string
-	Hosts   paged[hostNames]
-	Others  paged[*provisionrv1.Record]
-	Query   string
+	// Served holds what the servers answer about each zone, by domain.
+	Served map[string]servedZone
+	Hosts  paged[hostNames]
+	Others paged[*provisionrv1.Record]
+	Query  string
+}
+
+// servedZone is read from a zone's SOA record, whose TTL is the zone's.
+type servedZone struct {
+	Serial string
+	TTL    uint32
 }
 
 // hostNames holds both directions of one address.
@@ -35,11 +41,11 @@ func (h hostNames) Agrees() bool { return slices.Contains(h.Forward, h.Reverse) 
 func namesPage(ctx context.Context, r *request) (*page, error) {
 	zones, errZones := r.infra.ListZones(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
 	records, errRecords := r.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Consistency: local})
-	v := namesView{Zones: zones.GetZones(), Serials: map[string]string{}, Query: r.FormValue("q")}
+	v := namesView{Zones: zones.GetZones(), Served: map[string]servedZone{}, Query: r.FormValue("q")}
 	hosts, others := pairRecords(records.GetRecords())
 	for _, record := range others {
 		if fields := strings.Fields(record.GetData()); record.GetType() == "SOA" && len(fields) > 2 {
-			v.Serials[strings.TrimSuffix(record.GetName(), ".")] = fields[2]
+			v.Served[strings.TrimSuffix(record.GetName(), ".")] = servedZone{fields[2], record.GetTtl()}
 		}
 	}
 	v.Hosts = paginate(r.URL, "page", filter(hosts, func(h hostNames) bool {
