@@ -14,18 +14,17 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/journal"
 )
 
-// The servers' limits for one Exec call: its duration, and the machines on which it runs at a time.
-const (
-	maxExecTime = time.Hour
-	maxFollowed = 32
-)
+// maxExecTime is the servers' limit for one Exec call.
+const maxExecTime = journal.MaxTime
 
 type logFlags struct {
 	follow, all bool
 	lines       uint32
 	since       time.Duration
+	grep        string
 }
 
 // NewLogs returns the command `logs`.
@@ -53,38 +52,65 @@ For a machine whose agent is not connected, use "provisionr console".`,
 			l, timeout := ordered, time.Minute
 			if f.follow {
 				l, timeout = interleaved, maxExecTime
-				if len(t.running) > maxFollowed {
-					return errs.New(errs.Invalid, "cannot follow %d machines: the limit is %d", len(t.running), maxFollowed).WithHint("name one machine, or use --since")
+				if len(t.running) > journal.MaxFollowed {
+					return errs.New(errs.Invalid, "cannot follow %d machines: the limit is %d", len(t.running), journal.MaxFollowed).
+						WithHint("name one machine, or use --since")
 				}
 			}
+			hintUnits(ctx, c, o.Streams, t.sample(args[0]), args[1:])
 			request := &provisionrv1.ExecRequest{Selector: args[0], Command: f.command(args[1:]), Timeout: durationpb.New(timeout)}
 			return execute(ctx, c, request, t.printer(o.Streams, l))
 		}),
 	}
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "stream new entries until Ctrl-C, for at most an hour")
 	cmd.Flags().BoolVar(&f.all, "all", false, "show the entries of all units")
-	cmd.Flags().Uint32VarP(&f.lines, "lines", "n", 0, "number of past entries per machine (default: 100, or all with --since)")
+	cmd.Flags().Uint32VarP(&f.lines, "lines", "n", 0, "number of past entries per machine (default: 100, or all with --since or --grep)")
 	cmd.Flags().DurationVar(&f.since, "since", 0, "only entries within this time, such as 2h")
+	cmd.Flags().StringVar(&f.grep, "grep", "", "only entries that match this regular expression; case counts if it has capitals")
 	return cmd
 }
 
 func (f logFlags) command(units []string) []string {
-	command := []string{"journalctl", "--no-pager", "--no-hostname", "--utc", "--output=short-iso"}
+	q := journal.Query{Units: units, Grep: f.grep, Follow: f.follow, Lines: 100}
 	if len(units) == 0 && !f.all {
-		units = []string{"provisionr-agent"}
+		q.Units = []string{journal.Agent}
 	}
-	for _, unit := range units {
-		command = append(command, "--unit="+unit)
-	}
-	lines := "100"
 	if f.since > 0 {
-		lines, command = "all", append(command, fmt.Sprintf("--since=-%.0fs", f.since.Seconds()))
+		q.Since = time.Now().Add(-f.since)
 	}
 	if f.lines > 0 {
-		lines = render.Decimal(f.lines)
+		q.Lines = int(f.lines)
+	} else if !q.Since.IsZero() || q.Grep != "" && !q.Follow {
+		q.Lines = journal.All
 	}
-	if f.follow {
-		command = append(command, "--follow")
+	return q.Text()
+}
+
+// sample returns one of the machines that a selector stands for, or "".
+func (t targets) sample(selector string) string {
+	switch {
+	case !t.many:
+		return selector
+	case len(t.running) > 0:
+		return t.running[0]
 	}
-	return append(command, "--lines="+lines)
+	return ""
+}
+
+// hintUnits warns of units that a machine's journal does not know, since journalctl would just print nothing, or wait.
+func hintUnits(ctx context.Context, c *session.Client, s render.Streams, machine string, units []string) {
+	if machine == "" {
+		return
+	}
+	for _, unit := range units {
+		meant, unknown := journal.Machine{API: c.Machines, Name: machine}.Unknown(ctx, unit)
+		if !unknown {
+			continue
+		}
+		hint := "--all shows every unit"
+		if meant != "" {
+			hint = "did you mean " + meant + "?"
+		}
+		fmt.Fprintf(s.Err, "provisionr: no unit %s has written to the journal of %s; %s\n", unit, machine, hint)
+	}
 }
