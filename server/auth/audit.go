@@ -24,11 +24,11 @@ const maxTarget = 80 << 10
 // cannot leak a secret.
 var targetFields = []protoreflect.Name{
 	"kind", "zone", "name", "pool", "selector", "user", "role", "serial", "origin", "size", "to", "purpose", "action", "approve",
-	"level", "abandon", "at_once", "cancel", "dry_run",
+	"level", "abandon", "at_once", "cancel", "release", "dry_run",
 }
 
-// audited reports whether a method is recorded even when it is allowed. Reads that viewers may make are not.
-func (d *Door) audited(method string) bool {
+// Audited reports whether a method is recorded even when it is allowed. Reads that viewers may make are not.
+func (d *Door) Audited(method string) bool {
 	switch method {
 	case provisionrv1.AccessService_EndSession_FullMethodName, provisionrv1.AccessService_CreateSignInLink_FullMethodName:
 		return true
@@ -60,10 +60,10 @@ func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error
 
 // auditResult logs and records a call that was allowed and has ended.
 func (d *Door) auditResult(ctx context.Context, method string, req, resp any, err error) {
-	if !d.audited(method) {
+	if !d.Audited(method) {
 		return
 	}
-	outcome, target := "ok", targetOf(req)
+	outcome, target := "ok", d.target(method, req)
 	if err != nil {
 		outcome = string(errs.KindOf(errs.FromRPC(err)))
 	} else if credential := issuedBy(resp); credential != "" {
@@ -78,7 +78,7 @@ func (d *Door) auditRefusal(ctx context.Context, method string, req any, err err
 	outcome := string(errs.KindOf(err))
 	d.config.Logger.LogAttrs(ctx, slog.LevelWarn, "call refused", append(callerAttrs(ctx),
 		slog.String("method", method), slog.String("outcome", outcome), slog.String("error", err.Error()))...)
-	d.record(ctx, method, targetOf(req), outcome)
+	d.record(ctx, method, d.target(method, req), outcome)
 }
 
 func (d *Door) record(ctx context.Context, method string, target []string, outcome string) {
@@ -87,6 +87,22 @@ func (d *Door) record(ctx context.Context, method string, target []string, outco
 		r.Caller, r.Credential, r.Person, r.Remote = s.Caller, s.Credential, s.Person, s.remote
 	}
 	d.config.Audit(r)
+}
+
+// target is [targetOf], after the slot of a machine that the request names otherwise. An ID means nothing once its machine is gone.
+func (d *Door) target(method string, req any) []string {
+	var name string
+	if r, ok := req.(interface{ GetName() string }); ok && scopeOf(method) == provisionrv1.MethodScope_METHOD_SCOPE_MACHINE_NAME {
+		name = r.GetName()
+	} else if r, ok := req.(interface{ GetSelector() string }); ok {
+		name = r.GetSelector()
+	}
+	if name != "" {
+		if slot := d.config.State().MachineNamed(name).GetSpec().GetSlot(); slot != "" && slot != name {
+			return append([]string{"machine=" + slot}, targetOf(req)...)
+		}
+	}
+	return targetOf(req)
 }
 
 // targetOf lists what a request acts on.

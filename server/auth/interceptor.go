@@ -140,10 +140,10 @@ func (g *guarded) RecvMsg(m any) error {
 		g.refused = true
 		return err
 	}
-	if g.request == nil && g.door.audited(g.method) {
+	if g.request == nil && g.door.Audited(g.method) {
 		// A stream may run for an hour, and the server may crash before its end is recorded.
 		g.request = m
-		g.door.record(g.ctx, g.method, targetOf(m), "started")
+		g.door.record(g.ctx, g.method, g.door.target(g.method, m), "started")
 	}
 	return nil
 }

@@ -1,0 +1,105 @@
+// Package auditwords turns the records of an audit trail into what people did, in their words.
+package auditwords
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// sitting is the longest pause between reads that count as one action.
+const sitting = 5 * time.Minute
+
+// Outcomes of records, besides the kinds of errors.
+const (
+	ok      = "ok"
+	started = "started"
+)
+
+// Action is one thing that somebody did.
+type Action struct {
+	// Words is a sentence without its subject, such as "scaled pool web to 3". Commands are in backquotes.
+	Words string
+	// Outcome is ok, the kind of an error, or started if no end is recorded.
+	Outcome string
+	// Records are oldest first.
+	Records []*provisionrv1.AuditRecord
+
+	target target
+	// machines are those whose logs were read.
+	machines []string
+}
+
+// Actions joins the start and the end of each stream, and a caller's successive reads of the same thing: a page of logs makes several
+// calls on each machine. Both lists are oldest first.
+func Actions(records []*provisionrv1.AuditRecord) (actions []*Action) {
+	for _, a := range calls(records) {
+		if a.target.logs && (a.Outcome == string(errs.Canceled) || a.Outcome == started) {
+			a.Outcome = ok // Logs are followed until the reader leaves.
+		}
+		if n := len(actions); n > 0 && actions[n-1].continuedBy(a) {
+			last := actions[n-1]
+			last.Records, last.machines = append(last.Records, a.Records...), append(last.machines, a.machines...)
+		} else {
+			actions = append(actions, a)
+		}
+	}
+	for _, a := range actions {
+		slices.SortStableFunc(a.Records, func(x, y *provisionrv1.AuditRecord) int { return x.GetTime().AsTime().Compare(y.GetTime().AsTime()) })
+		a.describe()
+	}
+	return actions
+}
+
+// calls returns an action for each call.
+func calls(records []*provisionrv1.AuditRecord) (actions []*Action) {
+	type call struct{ credential, remote, method, target string }
+	open := map[call][]*Action{}
+	for _, r := range records {
+		key := call{r.GetCredential(), r.GetRemote(), r.GetMethod(), r.GetTarget()}
+		if streams := open[key]; len(streams) > 0 && r.GetOutcome() != started {
+			streams[0].Records, streams[0].Outcome, open[key] = append(streams[0].Records, r), r.GetOutcome(), streams[1:]
+			continue
+		}
+		a := &Action{Outcome: r.GetOutcome(), Records: []*provisionrv1.AuditRecord{r}, target: parseTarget(r.GetTarget())}
+		if a.machines = []string{a.target.fields["machines"]}; a.Outcome == started {
+			open[key] = append(open[key], a)
+		}
+		actions = append(actions, a)
+	}
+	return actions
+}
+
+func (a *Action) continuedBy(next *Action) bool {
+	x, y := a.Records[len(a.Records)-1], next.Records[0]
+	sameCaller := x.GetCredential() == y.GetCredential() && x.GetCaller().GetName() == y.GetCaller().GetName()
+	if !sameCaller || a.Outcome != next.Outcome || y.GetTime().AsTime().Sub(x.GetTime().AsTime()) > sitting {
+		return false
+	}
+	if a.target.logs && next.target.logs {
+		return a.target.fields["units"] == next.target.fields["units"] || strings.Contains(y.GetTarget(), `"--field=`)
+	}
+	return strings.Contains(x.GetMethod(), "/List") && x.GetMethod() == y.GetMethod() && x.GetTarget() == y.GetTarget()
+}
+
+func (a *Action) describe() {
+	if len(a.machines) > 1 {
+		a.target.fields["machines"] = fold.Names(a.machines)
+	}
+	first := a.Records[0]
+	phrase := a.target.phrase(first)
+	// A stream that was interrupted has had its effect.
+	interrupted := first.GetOutcome() == started && (a.Outcome == string(errs.Canceled) || a.Outcome == string(errs.Timeout))
+	switch {
+	case a.target.fields["dry_run"] == "true":
+		a.Words = "asked what it would take to " + phrase
+	case a.Outcome == ok, a.Outcome == started, interrupted, first.GetMethod() == "":
+		a.Words = past(phrase)
+	default:
+		a.Words = "tried to " + phrase
+	}
+}
