@@ -50,12 +50,12 @@ test("a viewer sees no action and cannot perform one", async ({ page }) => {
   await signIn(page, newToken("viewer").secret);
   for (const path of Object.keys(pages)) {
     const response = await page.request.get(path);
-    expect(response.status(), path).toBe(/audit|access|console/.test(path) ? 403 : 200);
+    expect(response.status(), path).toBe(/audit|access|console|logs/.test(path) ? 403 : 200);
     expect(await response.text(), path).not.toMatch(/class="[^"]*\b(action|terminal)\b|href="[^"]*\/(audit|access|console)"/);
   }
   const form = { size: 1, from: 6, to: 1, generation: 2, id: "zk-1", name: "x", role: "viewer", days: 1 };
   for (const path of [
-    ...["scale", "pause", "resume", "undo"].map((verb) => `/pools/web/${verb}`),
+    ...["scale", "pause", "resume", "undo", "exec"].map((verb) => `/pools/web/${verb}`),
     ...["replace", "keep", "drain", "reboot"].map((verb) => `/machines/zk-1/${verb}`),
     ...["/workflows/compact/start", "/runs/compact-1/cancel", "/network/vpns/office/add", "/network/peers/laptop/remove"],
     ...["/access/tokens/new", "/access/tokens/x/revoke"],

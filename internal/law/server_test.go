@@ -17,7 +17,7 @@ func TestLayers(t *testing.T) {
 		{"derivation", "poolview change scaling dnszone reach crossing desired plan why watch fsm/rules reconcile/planner bake/recipe"},
 		{"replication", "fsm consensus ca member cluster"},
 		{"action", "reconcile bake provider/* inquiry session fleet workflow runlog zonekeys notify backup"},
-		{"service", "auth signin api rest console metrics tracing"},
+		{"service", "auth signin api rest console console/* metrics tracing"},
 		{"wiring", "."},
 	}
 	layerOf := func(importPath string) int {

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/console/execution"
 )
 
 // Door authenticates callers and reports what they may do. [auth.Door] implements it.
@@ -43,8 +44,9 @@ type Config struct {
 
 type console struct {
 	Config
-	views  views
-	assets assets
+	views    views
+	assets   assets
+	commands execution.Store
 
 	access    provisionrv1.AccessServiceClient
 	cluster   provisionrv1.ClusterServiceClient

@@ -1,7 +1,7 @@
 // Package console is the web console. It renders HTML and SVG on the server, and every page and action works without JavaScript.
 //
-// The console has no rights and no state of its own. It calls the API as the person who is signed in, so the API authorises, filters
-// and audits everything. The console's own permission checks only decide which links to show.
+// The console has no rights of its own, and no state but the output of recent commands. It calls the API as the person who is signed in,
+// so the API authorises, filters and audits everything. The console's own permission checks only decide which links to show.
 //
 // A page is a function that fills a [page] from API calls, plus a template. An action is a pair of functions: one describes the
 // consequences without changing anything (GET), and the other makes the change (POST). routes.go lists both.

@@ -43,7 +43,6 @@ func templateFuncs() template.FuncMap {
 		"hint":    errs.HintOf,
 		"join":    strings.Join,
 		"lines":   diffLines,
-		"method":  func(full string) string { return strings.TrimPrefix(full, "/provisionr.v1.") },
 		"plain":   text.Plain,
 		"split":   strings.Split,
 		"tone":    tone,

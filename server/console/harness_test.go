@@ -34,6 +34,8 @@ type fixture struct {
 	events chan struct{}
 	// output is that of every run.
 	output []*provisionrv1.WorkflowOutput
+	// exec stands in for the machines. Default: commands print nothing.
+	exec machinesFunc
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -115,6 +117,9 @@ func populated(zero protoreflect.Value) protoreflect.Value {
 func (f *fixture) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	if method == provisionrv1.WorkflowService_GetWorkflowOutput_FullMethodName {
 		return &outputStream{pieces: f.output}, nil
+	}
+	if method == provisionrv1.MachineService_Exec_FullMethodName {
+		return &execStream{ctx: ctx, run: f.exec}, nil
 	}
 	return eventStream{events: f.events, done: ctx.Done()}, f.answer(nil, nil)
 }

@@ -18,12 +18,16 @@ func pages() map[string]handler {
 		"/pools/{name}/revisions":    poolTab(poolRevisions),
 		"/pools/{name}/charts":       poolTab(poolCharts),
 		"/pools/{name}/events":       poolTab(poolEvents),
+		"/pools/{name}/logs":         poolTab(poolLogs),
+		"/pools/{name}/exec":         execPage(machinesOfPool),
 		"/machines":                  machinesPage,
 		"/machines/{name}":           machineTab(machineSummary),
 		"/machines/{name}/proofs":    machineTab(machineProofs),
 		"/machines/{name}/resources": machineTab(machineResources),
 		"/machines/{name}/console":   machineTab(machineConsole),
 		"/machines/{name}/events":    machineTab(machineEvents),
+		"/machines/{name}/logs":      machineTab(machineLogs),
+		"/machines/{name}/exec":      execPage(machineAlone),
 		"/workflows":                 workflowsPage,
 		"/workflows/{name}":          workflowPage,
 		"/runs/{name}":               runPage,
@@ -77,6 +81,10 @@ func (c *console) routes() http.Handler {
 	mux.HandleFunc("GET /pools/{name}/manifest.yaml", c.downloadManifest)
 	mux.HandleFunc("GET /runs/{name}/output.txt", c.streamOutput(downloadOutput))
 	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.streamOutput(followOutput))
+	mux.HandleFunc("GET /pools/{name}/logs.jsonl", c.followLogs(machinesOfPool))
+	mux.HandleFunc("GET /machines/{name}/logs.jsonl", c.followLogs(machineAlone))
+	mux.Handle("POST /pools/{name}/exec", c.serve(execPage(machinesOfPool)))
+	mux.Handle("POST /machines/{name}/exec", c.serve(execPage(machineAlone)))
 	mux.HandleFunc("GET /changes", c.waitForChange)
 	mux.HandleFunc("POST /preferences", setPreferences)
 	mux.Handle("GET /sign-in", http.RedirectHandler("/", http.StatusSeeOther))

@@ -1,6 +1,7 @@
 // Adds live updates, copy buttons and a keyboard shortcut to pages that work without them.
 import { edit } from "./editing.js";
 import { follow } from "./live.js";
+import { followLogs } from "./logs.js";
 import { followOutput } from "./output.js";
 
 document.documentElement.classList.add("scripted");
@@ -46,3 +47,6 @@ if (page && offline) follow(page, offline);
 
 const steps = document.querySelector("[data-output]");
 if (steps instanceof HTMLElement) followOutput(steps);
+
+const log = document.querySelector("[data-logs]");
+if (log instanceof HTMLElement) followLogs(log);

@@ -1,0 +1,61 @@
+import { expect } from "@playwright/test";
+import { cli, follow, markup, press, shows, test } from "./harness";
+
+const onMachine = (script: string) => cli(["exec", "zk-1", "--", "sh", "-c", script, markup]);
+/** Logs numbered lines in a unit's name. It lives on for a moment, because journald looks up the unit of a line's process afterwards. */
+const print = (unit: string, from: number, to: number) =>
+  onMachine(`systemd-run -q --wait -u ${unit} sh -c 'seq -f "line %g" ${from} ${to}; echo "$0"; sleep 0.3' "$0"`);
+const followers = () => Number(onMachine("cat /proc/[0-9]*/comm 2>/dev/null | grep -cx journalctl || true"));
+
+test("logs follow, keep the reader's place, resume exactly and end with the page", async ({ admin: page }) => {
+  print("chatty", 1, 100);
+  await page.goto("/machines/zk-1/logs?unit=chaty");
+  await follow(page, "chatty");
+  await shows(page, markup);
+  const [log, terminal] = [page.locator("#log"), page.locator(".terminal")];
+  await expect(page.getByText("Following")).toBeVisible();
+
+  await terminal.evaluate((element) => element.scrollBy(0, -300));
+  const place = async () => (await log.getByText(/line 80$/m).boundingBox())!.y - (await terminal.boundingBox())!.y;
+  const before = await place();
+  print("chatty", 101, 150);
+  const more = page.getByRole("button", { name: /Show \d+ new lines/ });
+  await more.waitFor();
+  expect(await place()).toBe(before);
+  await more.click();
+  await expect(log).toContainText("line 150");
+
+  const hide = (hidden: boolean) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, hidden);
+  await hide(true);
+  await expect.poll(followers).toBe(0);
+  print("chatty", 151, 200);
+  await hide(false);
+  await expect(log).toContainText("line 200");
+  expect((await log.innerText()).match(/ line \d+$/gm)).toEqual(Array.from({ length: 200 }, (_, i) => ` line ${i + 1}`));
+  await shows(page, markup);
+
+  await page.getByLabel("Filter").fill("LINE 19");
+  await page.getByLabel("Since").fill("1h");
+  await press(page, "Filter");
+  await expect(log.locator("> span")).toHaveCount(11);
+  await page.goto("/audit");
+  await shows(page, "read the logs of chatty on zk-1");
+  await expect.poll(followers).toBe(0);
+});
+
+test("a command runs once, and is audited in words", async ({ admin: page }) => {
+  const command = "echo >>/run/counted; exit 3";
+  await page.goto("/machines/zk-1/exec");
+  await page.getByLabel("Command").fill(command);
+  await press(page, "Run as root on 1 machine");
+  await shows(page, /1 failed.*zk-1.*exit 3/s);
+  await page.reload();
+  await shows(page, /1 failed/);
+  expect(onMachine("wc -l </run/counted").trim()).toBe("1");
+  await page.goto("/audit");
+  await expect(page.getByRole("row", { name: `ran ${command} on zk-1` })).toHaveCount(1);
+});

@@ -1,0 +1,56 @@
+package console
+
+import (
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/auditwords"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+func TestEveryAuditedMethodHasWords(t *testing.T) {
+	door, err := auth.New(auth.Config{State: func() auth.Records { return nil }, Roots: func() []*x509.Certificate { return nil }, Logger: slog.Default()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	services := provisionrv1.File_provisionr_v1_services_proto.Services()
+	for i := range services.Len() {
+		for j := range services.Get(i).Methods().Len() {
+			method := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), services.Get(i).Methods().Get(j).Name())
+			if door.Audited(method) && !auditwords.Known(method) {
+				t.Errorf("%s has no words in internal/auditwords", method)
+			}
+		}
+	}
+}
+
+func TestAuditShowsWordsAndFoldsTheRecord(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		if list, ok := resp.(*provisionrv1.ListAuditRecordsResponse); ok {
+			r := list.Records[0]
+			r.Method, r.Outcome, r.Target = provisionrv1.MachineService_Exec_FullMethodName, "ok", `selector=pool/web command=["up\u202etime"]`
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/audit"), http.StatusOK, `<summary>ran <code>up\u202etime</code> on pool web</summary>`)
+	expect(t, f.send("GET", "/audit"), http.StatusOK, "/provisionr.v1.MachineService/Exec ok")
+}
+
+func TestNamesShowTheTTLThatIsServed(t *testing.T) {
+	f := newFixture(t)
+	f.answer = func(_, resp any) error {
+		switch resp := resp.(type) {
+		case *provisionrv1.ListZonesResponse:
+			resp.Zones[0].Spec.Domain, resp.Zones[0].Spec.Ttl = "corp.internal", 0
+		case *provisionrv1.ListRecordsResponse:
+			resp.Records = []*provisionrv1.Record{{Name: "corp.internal.", Type: "SOA", Ttl: 30, Data: "ns. admin. 7 1 1 1 10"}}
+		}
+		return nil
+	}
+	expect(t, f.send("GET", "/names"), http.StatusOK, "serial 7 · TTL 30 s")
+}

@@ -1,0 +1,167 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/console/execution"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// maxCommand bounds a command, in bytes, so that its audit record is whole.
+	maxCommand = 8 << 10
+	// quickCommand is how long the answer to the form waits for the command to end.
+	quickCommand = 2 * time.Second
+)
+
+// execTimeouts are offered in the form. The first is the default.
+var execTimeouts = []string{"1m", "10s", "10m", "1h"}
+
+// execTarget is where a command would run.
+type execTarget struct {
+	// selector is for the API, and name for people and the CLI.
+	selector, name string
+	parents        []link
+	// running and stopped are the names of machines.
+	running, stopped []string
+}
+
+type execView struct {
+	Path, RequestID  string
+	Command, Timeout string
+	Timeouts         []string
+	// Count machines would run the command. Pinned identifies them.
+	Count         int
+	Names, Pinned string
+	// Skipped names the machines that are not running.
+	Skipped string
+	Run     *execution.Report
+	Groups  paged[execution.Group]
+}
+
+// execPage shows the form and the results of the command that the address names. Only a POST runs one.
+func execPage(list machineLister) handler {
+	return func(ctx context.Context, r *request) (*page, error) {
+		t, err := r.execTarget(ctx, list)
+		if err != nil {
+			return nil, err
+		}
+		v := &execView{
+			Path: r.URL.EscapedPath(), RequestID: rand.Text(), Timeout: execTimeouts[0], Timeouts: execTimeouts,
+			Count: len(t.running), Names: fold.Brief(t.running, text.MaxNamed), Pinned: t.pinned(), Skipped: fold.Brief(t.stopped, text.MaxNamed),
+		}
+		p := &page{view: "exec", Title: "Run a command on " + strings.Replace(t.name, "/", " ", 1), Parents: t.parents, Data: v}
+		if r.Method == http.MethodPost {
+			id, err := r.submitCommand(ctx, t)
+			if err == nil {
+				return done(v.Path+"?"+url.Values{"run": {id}}.Encode(), ""), nil
+			}
+			v.Command, v.Timeout = r.PostFormValue("command"), r.PostFormValue("timeout")
+			p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
+		} else if r.Form.Has("run") {
+			p.Error = r.showCommand(v)
+		}
+		if v.Run != nil && v.Run.Running {
+			p.Refresh = refresh{Seconds: 1} // It reads only this server's memory.
+		}
+		if p.Command = command("exec --group", t.name, "--", "uptime"); v.Command != "" {
+			p.Command = command("exec --group", "--timeout", v.Timeout, t.name, "--", "sh", "-c", v.Command)
+		}
+		return p, nil
+	}
+}
+
+func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarget, error) {
+	pool, machines, err := list(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.getPool(ctx, pool); err != nil {
+		return nil, err
+	}
+	t := &execTarget{selector: "pool/" + pool, name: "pool/" + pool, parents: poolParents(pool)}
+	if strings.HasPrefix(r.URL.Path, "/machines/") {
+		t.selector, t.name = nameOf(machines[0]), findings.Name(machines[0])
+		t.parents = append(machineParents(pool), link{Text: t.name, URL: "/machines/" + t.selector})
+	}
+	for _, m := range machines {
+		if state.Living(m) {
+			t.running = append(t.running, findings.Name(m))
+		} else {
+			t.stopped = append(t.stopped, findings.Name(m))
+		}
+	}
+	return t, r.mayExec(pool)
+}
+
+// pinned changes when a machine's slot gets another machine, or a pool other machines.
+func (t *execTarget) pinned() string { return digest(append([]string{t.selector}, t.running...)) }
+
+// commandKey is the name under which a form's command is kept. Nobody but the caller has access to it, and only at this address.
+func (r *request) commandKey(id string) string {
+	return fmt.Sprintf("%q %q %q %q", r.session.Caller.GetName(), r.session.Credential, r.URL.Path, id)
+}
+
+// submitCommand starts or stops the form's command, and returns its ID. A form that is sent again starts nothing.
+func (r *request) submitCommand(ctx context.Context, t *execTarget) (id string, err error) {
+	if id = r.PostFormValue("stop"); id != "" {
+		if run := r.commands.Find(r.commandKey(id)); run != nil {
+			run.Stop()
+			run.Wait(ctx, quickCommand)
+		}
+		return id, nil
+	}
+	line, limit := strings.TrimSpace(r.PostFormValue("command")), r.PostFormValue("timeout")
+	id = digest([]string{r.PostFormValue("request"), line, limit})
+	timeout, _ := time.ParseDuration(limit)
+	switch {
+	case r.commands.Find(r.commandKey(id)) != nil:
+		return id, nil
+	case line == "" || len(line) > maxCommand || strings.ContainsRune(line, 0):
+		return "", errs.New(errs.Invalid, "command must be text of 1 to %d bytes", maxCommand).WithHint("use a workflow for a longer script")
+	case !slices.Contains(execTimeouts, limit):
+		return "", errs.New(errs.Invalid, "timeout must be one of %s", strings.Join(execTimeouts, ", "))
+	case r.PostFormValue("machines") != t.pinned():
+		return "", errs.New(errs.Conflict, "the machines have changed since the form was shown, so nothing was run").
+			WithHint("check them, and run the command again")
+	}
+	req := &provisionrv1.ExecRequest{Selector: t.selector, Command: []string{"sh", "-c", line}, Timeout: durationpb.New(timeout)}
+	run, err := r.commands.Start(ctx, r.commandKey(id), r.machines, req, len(t.running))
+	if err == nil {
+		run.Wait(ctx, quickCommand)
+	}
+	return id, err
+}
+
+func (r *request) showCommand(v *execView) error {
+	run := r.commands.Find(r.commandKey(r.FormValue("run")))
+	if run == nil {
+		return errs.New(errs.NotFound, "the output of this command is not here").
+			WithHint("the server that ran it keeps it for an hour at most, and only for the session that started it")
+	}
+	v.Run = run.Report()
+	v.Command, v.Groups = v.Run.Request.GetCommand()[2], paginate(r.URL, "page", v.Run.Groups)
+	for _, limit := range execTimeouts {
+		if d, _ := time.ParseDuration(limit); d == v.Run.Request.GetTimeout().AsDuration() {
+			v.Timeout = limit
+		}
+	}
+	if v.Run.Running {
+		v.RequestID = r.FormValue("run")
+	}
+	return v.Run.Error
+}

@@ -1,0 +1,190 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// machinesFunc answers an Exec call.
+type machinesFunc func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse))
+
+type execStream struct {
+	grpc.ClientStream
+	ctx      context.Context
+	run      machinesFunc
+	messages chan *provisionrv1.ExecResponse
+}
+
+func (s *execStream) CloseSend() error { return nil }
+
+func (s *execStream) SendMsg(req any) error {
+	s.messages = make(chan *provisionrv1.ExecResponse)
+	go func() {
+		defer close(s.messages)
+		if s.run == nil {
+			return
+		}
+		s.run(s.ctx, req.(*provisionrv1.ExecRequest), func(m *provisionrv1.ExecResponse) {
+			select {
+			case s.messages <- m:
+			case <-s.ctx.Done():
+			}
+		})
+	}()
+	return nil
+}
+
+func (s *execStream) RecvMsg(into any) error {
+	m, ok := <-s.messages
+	if s.ctx.Err() != nil {
+		return s.ctx.Err()
+	} else if !ok {
+		return io.EOF
+	}
+	proto.Merge(into.(proto.Message), m)
+	return nil
+}
+
+func printed(machine, s string) *provisionrv1.ExecResponse {
+	return &provisionrv1.ExecResponse{Machine: machine, Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte(s)}}
+}
+
+func exited(machine string, code int32) *provisionrv1.ExecResponse {
+	return &provisionrv1.ExecResponse{Machine: machine, Event: &provisionrv1.ExecResponse_Exit{Exit: code}}
+}
+
+// withMachines makes every pool the pool web, which runs nginx on ready machines web-1 (with the ID m-1) and so on.
+func (f *fixture) withMachines(n int) *fixture {
+	machine := func(i int) *provisionrv1.Machine {
+		return &provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprint("m-", i)},
+			Spec:     &provisionrv1.MachineSpec{Pool: "web", Slot: fmt.Sprint("web-", i), Index: uint32(i)},
+			Status:   &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY},
+		}
+	}
+	f.answer = func(_, resp any) error {
+		switch resp := resp.(type) {
+		case *provisionrv1.Pool:
+			resp.Metadata.Name, resp.Spec.Services, resp.Spec.Timers = "web", []*provisionrv1.Service{{Name: "nginx.service"}}, nil
+		case *provisionrv1.Machine:
+			proto.Reset(resp)
+			proto.Merge(resp, machine(1))
+		case *provisionrv1.ListMachinesResponse:
+			resp.Machines = nil
+			for i := range n {
+				resp.Machines = append(resp.Machines, machine(i+1))
+			}
+		}
+		return nil
+	}
+	return f
+}
+
+var hiddenInput = regexp.MustCompile(`name="(request|machines|stop)" value="(\w+)"`)
+
+// execForm opens a page and fills in its form.
+func (f *fixture) execForm(target, command string) url.Values {
+	form := url.Values{"command": {command}, "timeout": {"1m"}}
+	for _, input := range hiddenInput.FindAllStringSubmatch(f.send("GET", target).Body.String(), -1) {
+		form.Set(input[1], input[2])
+	}
+	return form
+}
+
+// submitExec sends a form and follows the redirect.
+func (f *fixture) submitExec(target string, form url.Values) (w *httptest.ResponseRecorder, location string) {
+	r, w := httptest.NewRequest("POST", target, strings.NewReader(form.Encode())), httptest.NewRecorder()
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.AddCookie(&http.Cookie{Name: cookieName(r, sessionCookie), Value: "secret"})
+	f.ServeHTTP(w, r)
+	if location = w.Header().Get("Location"); location != "" {
+		w = f.send("GET", location)
+	}
+	return w, location
+}
+
+func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
+	f, runs := newFixture(t).withMachines(3), 0
+	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+		runs++
+		for i, code := range []int32{0, 7, 0} {
+			send(printed(fmt.Sprint("web-", i+1), fmt.Sprint(markup, req.Selector, req.Command, req.Timeout.AsDuration())))
+			send(exited(fmt.Sprint("web-", i+1), code))
+		}
+	}
+	expect(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 3 machines</b> (web-[1-3])")
+	form := f.execForm("/pools/web/exec", "uptime")
+	if f.send("GET", "/pools/web/exec?"+form.Encode()); runs != 0 {
+		t.Fatal("a GET ran the command")
+	}
+	w, location := f.submitExec("/pools/web/exec", form)
+	for _, want := range []string{"3 machines: 2 succeeded, 1 failed", "web-[1,3] <small>2 machines", "exit 7", "&lt;evil&gt;pool/web[sh -c uptime] 1m0s"} {
+		expect(t, w, http.StatusOK, want)
+	}
+	f.submitExec("/pools/web/exec", form)
+	if f.send("GET", location); runs != 1 {
+		t.Errorf("ran %d times", runs)
+	}
+	expect(t, f.send("GET", strings.Replace(location, "web", "db", 1)), http.StatusOK, "is not here")
+}
+
+func TestBadCommandFormsRunNothing(t *testing.T) {
+	f := newFixture(t).withMachines(3)
+	f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) {
+		t.Error("a command ran")
+	}
+	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", " "))
+	expect(t, w, http.StatusBadRequest, "command must be")
+	form := f.execForm("/pools/web/exec", "keep my words")
+	expect(t, f.send("POST", "/pools/web/exec?"+form.Encode(), "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "cross-origin")
+	w, _ = f.withMachines(4).submitExec("/pools/web/exec", form)
+	expect(t, w, errs.Conflict.HTTPStatus(), `value="keep my words"`)
+	form.Set("timeout", "2h")
+	w, _ = f.submitExec("/pools/web/exec", form)
+	expect(t, w, http.StatusBadRequest, "timeout must be one of")
+}
+
+func TestASlowCommandShowsItsOutputAndCanBeStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t).withMachines(1)
+		f.exec = func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+			send(printed("web-1", "working on "+req.Selector))
+			<-ctx.Done()
+		}
+		w, location := f.submitExec("/machines/web-1/exec", f.execForm("/machines/web-1/exec", "make"))
+		expect(t, w, http.StatusOK, "working on m-1")
+		expect(t, w, http.StatusOK, "0 succeeded, 1 to go")
+		w, _ = f.submitExec("/machines/web-1/exec", f.execForm(location, ""))
+		expect(t, w, http.StatusOK, "the command was stopped")
+		expect(t, w, http.StatusOK, "working on m-1")
+	})
+}
+
+func TestTheOutputOfACommandIsBounded(t *testing.T) {
+	f := newFixture(t).withMachines(40)
+	f.exec = func(_ context.Context, _ *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+		for i := range 40 {
+			machine := fmt.Sprint("web-", i+1)
+			send(printed(machine, machine+strings.Repeat("x", 100<<10)+"the end"))
+			send(exited(machine, 0))
+		}
+	}
+	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "cat"))
+	if size, groups := w.Body.Len(), strings.Count(w.Body.String(), "the end"); size > 1200<<10 || groups != 40 {
+		t.Errorf("the page has %d bytes and %d groups; want at most 1.2 MB, and a group for each machine", size, groups)
+	}
+}

@@ -1,0 +1,76 @@
+// Package execution runs the commands that people start in the console, and keeps their results in memory for a while.
+//
+// A command outlives the request that starts it, so that a reload neither ends it nor runs it again. It still runs as the caller, and
+// ends when the caller loses the right to it.
+package execution
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// maxRuns bounds a store. The oldest run that has ended makes room, and a new one is refused if all are running.
+	maxRuns = 32
+	// kept is how long a run stays after its end.
+	kept = time.Hour
+)
+
+// Store holds the latest runs. The zero value is ready, and its methods may be called concurrently.
+type Store struct {
+	mu   sync.Mutex
+	runs []*Run
+}
+
+// Find returns the run with a key, or nil.
+func (s *Store) Find(key string) *Run {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.find(key)
+}
+
+func (s *Store) find(key string) *Run {
+	if i := slices.IndexFunc(s.runs, func(r *Run) bool { return r.key == key }); i >= 0 {
+		return s.runs[i]
+	}
+	return nil
+}
+
+// Start runs a command on the expected number of machines, unless the key has a run already. Only the values of ctx are used.
+func (s *Store) Start(ctx context.Context, key string, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int) (*Run, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if run := s.find(key); run != nil {
+		return run, nil
+	}
+	if len(s.runs) == maxRuns {
+		oldest := slices.IndexFunc(s.runs, (*Run).ended)
+		if oldest < 0 {
+			return nil, errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).
+				WithHint("wait for one to end, or use provisionr exec")
+		}
+		s.runs = slices.Delete(s.runs, oldest, oldest+1)
+	}
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	run := &Run{
+		key: key, request: req, expected: expected, stop: stop, done: make(chan struct{}),
+		active: map[string]*capture{}, outputs: map[outcome]Output{},
+	}
+	s.runs = append(s.runs, run)
+	go func() {
+		run.execute(ctx, api)
+		time.AfterFunc(kept, func() { s.forget(key) }) // It holds the key alone, so that a run that has made room is freed.
+	}()
+	return run, nil
+}
+
+func (s *Store) forget(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.runs = slices.DeleteFunc(s.runs, func(r *Run) bool { return r.key == key && r.ended() })
+}

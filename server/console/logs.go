@@ -1,0 +1,325 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/journal"
+	"github.com/provisionr/provisionr/internal/schedule/job"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// logLines is the number of past entries on a page.
+	logLines = 300
+	// allUnits is the value of the parameter unit that selects the whole journal.
+	allUnits = "all"
+	// maxFilter bounds the text to search for, in bytes.
+	maxFilter = 1 << 10
+	// momentLayout has the journal's precision.
+	momentLayout = "2006-01-02 15:04:05.999999"
+)
+
+// unitName matches a unit's name (systemd.unit(5)) or a glob pattern.
+var unitName = regexp.MustCompile(`^[\w:.@\\*?\[\]-]{1,255}$`)
+
+type logsView struct {
+	Unit, Query, Since, Until string
+	Choices                   []unitChoice
+	// Many is true if lines need the name of their machine.
+	Many  bool
+	Lines []logLine
+	// Problems say why machines are missing.
+	Problems []string
+	// Unknown is true if no unit has the name, and Meant leads to a similar one.
+	Unknown bool
+	Meant   link
+	// Earlier is the URL of the lines before these, and Latest that of the newest ones.
+	Earlier, Latest string
+	// Follow is where a script gets later lines. It is empty if the range has an end.
+	Follow string
+	// Instead are the machines of a pool that is too large.
+	Instead paged[link]
+}
+
+type unitChoice struct {
+	link
+	// Unit is the value of the parameter.
+	Unit string
+}
+
+// logLine is an entry for the template and for logs.js.
+type logLine struct {
+	// At is the position after the entry, or empty if it has none.
+	At      string `json:"at"`
+	Time    string `json:"time"`
+	Machine string `json:"machine"`
+	Source  string `json:"source"`
+	Text    string `json:"text"`
+	Class   string `json:"class"`
+
+	time time.Time
+}
+
+func lineOf(m *provisionrv1.Machine, e journal.Entry) logLine {
+	l := logLine{Time: e.Time.Format("2006-01-02 15:04:05.000"), Machine: findings.Name(m), Source: e.Source, Text: e.Message, time: e.Time}
+	if e.Cursor != "" {
+		l.At = position(m, e.Cursor)
+	}
+	if e.Priority <= journal.Error {
+		l.Class = "error"
+	} else if e.Priority == journal.Warning {
+		l.Class = "stderr"
+	}
+	return l
+}
+
+// position says how far a machine's journal has been read. Without a cursor, nothing in it has matched so far.
+func position(m *provisionrv1.Machine, cursor string) string { return nameOf(m) + " " + cursor }
+
+func poolLogs(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
+	machines, err := r.listMachines(ctx, nameOf(pool))
+	if err != nil {
+		return err
+	}
+	return r.fillLogs(ctx, p, pool, "pool/"+nameOf(pool), machines)
+}
+
+func machineLogs(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
+	pool, err := r.getPool(ctx, m.GetSpec().GetPool())
+	if err != nil {
+		return err
+	}
+	return r.fillLogs(ctx, p, pool, findings.Name(m), []*provisionrv1.Machine{m})
+}
+
+// mayExec guards pages that run commands. The API decides again for each call.
+func (r *request) mayExec(pool string) error {
+	if !r.may(provisionrv1.MachineService_Exec_FullMethodName, pool) {
+		return errs.New(errs.Denied, "your role does not allow reading logs or running commands").WithHint("ask an admin for the role operator")
+	}
+	return nil
+}
+
+func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool, selector string, machines []*provisionrv1.Machine) error {
+	if err := r.mayExec(nameOf(pool)); err != nil {
+		return err
+	}
+	v := &logsView{
+		Unit: journal.Short(strings.TrimSpace(r.FormValue("unit"))), Query: r.FormValue("q"), Since: r.FormValue("since"), Until: r.FormValue("until"),
+		Choices: r.unitChoices(pool), Many: strings.HasPrefix(selector, "pool/"),
+	}
+	p.view, p.Data, p.Refresh = "logs", v, refresh{}
+	q, err := r.logQuery(pool)
+	if err != nil {
+		p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
+		return nil
+	}
+	p.Command = v.command(selector, q)
+	machines = filter(machines, state.Living)
+	if p.Error = tooManyToFollow(machines); p.Error != nil {
+		var links []link
+		for _, m := range firstIf(machines, func(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }) {
+			links = append(links, link{Text: findings.Name(m), URL: "/machines/" + nameOf(m) + "/logs" + r.logsWith("page", "")})
+		}
+		v.Instead = paginate(r.URL, "page", links)
+		return nil
+	}
+	positions, answered := r.readLogs(ctx, v, q, machines)
+	if len(v.Lines) >= logLines {
+		v.Lines = v.Lines[len(v.Lines)-logLines:]
+		v.Earlier = r.logsWith("until", v.Lines[0].time.Add(-time.Microsecond).Format(momentLayout))
+	}
+	if len(v.Lines) == 0 && answered != nil && v.Unit != "" && v.Unit != allUnits {
+		v.Meant.Text, v.Unknown = r.journalOf(answered).Unknown(ctx, v.Unit, unitsOf(pool)...)
+		v.Meant.URL = r.logsWith("unit", v.Meant.Text)
+	}
+	if !q.Until.IsZero() {
+		v.Latest = r.logsWith("until", "")
+	} else {
+		query := url.Values{"unit": {r.FormValue("unit")}, "q": {v.Query}, "since": {v.Since}, "at": positions}
+		v.Follow = r.URL.EscapedPath() + ".jsonl?" + query.Encode()
+	}
+	return nil
+}
+
+func tooManyToFollow(machines []*provisionrv1.Machine) error {
+	if len(machines) > journal.MaxFollowed {
+		return errs.New(errs.Invalid, "cannot follow the logs of %d machines: the limit is %d", len(machines), journal.MaxFollowed).
+			WithHint("choose one machine, or search all of them with the command at the foot of this page")
+	}
+	return nil
+}
+
+// logsWith returns the query of this page with one parameter changed.
+func (r *request) logsWith(name, value string) string {
+	query := r.URL.Query()
+	query.Set(name, value)
+	for name := range query {
+		if query.Get(name) == "" {
+			query.Del(name)
+		}
+	}
+	return "?" + query.Encode()
+}
+
+// servicesOf returns the services that a pool runs.
+func servicesOf(pool *provisionrv1.Pool) (names []string) {
+	for _, s := range pool.GetSpec().GetServices() {
+		if name := journal.Short(s.GetName()); s.GetState() != "stopped" && !strings.HasSuffix(name, "@") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// unitsOf returns a pool's services, and those of its timers.
+func unitsOf(pool *provisionrv1.Pool) []string {
+	names := servicesOf(pool)
+	for _, t := range pool.GetSpec().GetTimers() {
+		names = append(names, journal.Short(job.Name(t.GetName()).Service()))
+	}
+	return names
+}
+
+// defaultUnits are shown unless the address names a unit.
+func defaultUnits(pool *provisionrv1.Pool) []string {
+	if services := servicesOf(pool); services != nil {
+		return services
+	}
+	return []string{journal.Agent}
+}
+
+// unitChoices has Primary set for the current one.
+func (r *request) unitChoices(pool *provisionrv1.Pool) (choices []unitChoice) {
+	current, defaults := journal.Short(strings.TrimSpace(r.FormValue("unit"))), defaultUnits(pool)
+	add := func(text, unit string) {
+		choices = append(choices, unitChoice{link{Text: text, URL: r.logsWith("unit", unit), Primary: unit == current}, unit})
+	}
+	if len(defaults) > 1 {
+		add("All services", "")
+	} else {
+		current = cmp.Or(current, defaults[0])
+	}
+	for _, unit := range unitsOf(pool) {
+		add(unit, unit)
+	}
+	add("Agent", journal.Agent)
+	add("All units", allUnits)
+	return choices
+}
+
+// logQuery reads the address.
+func (r *request) logQuery(pool *provisionrv1.Pool) (journal.Query, error) {
+	q := journal.Query{Lines: logLines}
+	switch unit := strings.TrimSpace(r.FormValue("unit")); {
+	case unit == "":
+		q.Units = defaultUnits(pool)
+	case !unitName.MatchString(unit):
+		return q, errs.New(errs.Invalid, "cannot read unit: %q is not the name of one", unit).
+			WithHint("write a name such as nginx, or a pattern such as worker@*")
+	case unit != allUnits:
+		q.Units = []string{unit}
+	}
+	if search := r.FormValue("q"); len(search) > maxFilter || strings.ContainsFunc(search, unicode.IsControl) {
+		return q, errs.New(errs.Invalid, "cannot read the filter: it must be one line of at most %d bytes", maxFilter)
+	} else if search != "" {
+		q.Grep = "(?i)" + regexp.QuoteMeta(search)
+	}
+	var errSince, errUntil error
+	q.Since, errSince = r.moment("since")
+	q.Until, errUntil = r.moment("until")
+	return q, cmp.Or(errSince, errUntil)
+}
+
+// moment reads a field with an age or a time in UTC. It returns the zero time if the field is empty.
+func (r *request) moment(field string) (time.Time, error) {
+	s := strings.TrimSpace(r.FormValue(field))
+	if s == "" {
+		return time.Time{}, nil
+	}
+	if days, err := strconv.ParseUint(strings.TrimSuffix(s, "d"), 10, 14); err == nil && strings.HasSuffix(s, "d") {
+		return time.Now().Add(-time.Duration(days) * day), nil
+	}
+	if age, err := time.ParseDuration(s); err == nil && age >= 0 {
+		return time.Now().Add(-age), nil
+	}
+	for _, layout := range []string{momentLayout, time.RFC3339, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.Parse(layout, s); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, errs.New(errs.Invalid, "cannot read %s: %q is not a time", field, s).
+		WithHint("write an age such as 15m, 2h or 7d, or a time in UTC such as 2026-01-31 14:30")
+}
+
+func (r *request) journalOf(m *provisionrv1.Machine) journal.Machine {
+	return journal.Machine{API: r.machines, Name: nameOf(m)}
+}
+
+// readLogs adds the last lines of all machines to a view, in the order of their times. It returns the positions of the machines that
+// answered, and one of them.
+func (r *request) readLogs(ctx context.Context, v *logsView, q journal.Query, machines []*provisionrv1.Machine) (positions []string, answered *provisionrv1.Machine) {
+	newestFirst, failures := make([][]logLine, len(machines)), make([]error, len(machines))
+	var readers sync.WaitGroup
+	for i, m := range machines {
+		readers.Go(func() {
+			failures[i] = r.journalOf(m).Read(ctx, q, func(entries []journal.Entry) error {
+				for _, e := range head(entries, logLines-len(newestFirst[i])) {
+					newestFirst[i] = append(newestFirst[i], lineOf(m, e))
+				}
+				return nil
+			})
+		})
+	}
+	readers.Wait()
+	for i, m := range machines {
+		v.Lines = append(v.Lines, reversed(newestFirst[i])...)
+		if newest := slices.IndexFunc(newestFirst[i], func(l logLine) bool { return l.At != "" }); newest >= 0 {
+			positions = append(positions, newestFirst[i][newest].At)
+		} else if failures[i] == nil {
+			positions, answered = append(positions, position(m, "")), m
+		}
+		if failures[i] != nil {
+			v.Problems = append(v.Problems, findings.Name(m)+": "+failures[i].Error())
+		}
+	}
+	if len(machines) == 0 {
+		v.Problems = []string{noMachineRuns}
+	}
+	slices.SortStableFunc(v.Lines, func(a, b logLine) int { return a.time.Compare(b.time) })
+	return positions, answered
+}
+
+const noMachineRuns = "No machine is running."
+
+// command returns the CLI command that shows the same lines.
+func (v *logsView) command(selector string, q journal.Query) string {
+	args := append([]string{selector}, q.Units...)
+	if q.Units == nil {
+		args = append(args, "--all")
+	}
+	exact := func(written string, t time.Time) string { // The CLI would read a time without a zone as local.
+		if strings.ContainsAny(written, "-:") {
+			return t.UTC().Format(time.RFC3339Nano)
+		}
+		return written
+	}
+	for _, flag := range [][2]string{{"--grep", q.Grep}, {"--since", exact(v.Since, q.Since)}, {"--until", exact(v.Until, q.Until)}} {
+		if flag[1] != "" {
+			args = append(args, flag[:]...)
+		}
+	}
+	return command("logs", args...)
+}

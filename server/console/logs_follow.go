@@ -1,0 +1,223 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/journal"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// followTick is how often a stream looks for machines to follow, and tells the browser that it is alive.
+	followTick = 2 * time.Second
+	// maxRetryPause bounds the pause before a machine is tried again. It doubles up to this, because each try is audited.
+	maxRetryPause = time.Minute
+	// slowBrowser is how long lines wait for the browser before their command is ended, to resume later from its cursor. It is shorter
+	// than the time after which the server drops output that nobody reads.
+	slowBrowser = 2 * time.Second
+)
+
+// logMessage is a line of JSON for logs.js. Without lines it replaces the problems that the page shows.
+type logMessage struct {
+	Lines    []logLine `json:"lines,omitempty"`
+	Problems []string  `json:"problems,omitempty"`
+}
+
+// machineLister returns the machines that the path of a request names now.
+type machineLister func(context.Context, *request) (pool string, machines []*provisionrv1.Machine, err error)
+
+func machinesOfPool(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
+	machines, err := r.listMachines(ctx, r.name())
+	return r.name(), machines, err
+}
+
+func machineAlone(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
+	m, err := r.getMachine(ctx)
+	return m.GetSpec().GetPool(), []*provisionrv1.Machine{m}, err
+}
+
+// logStream follows journals with one command for each machine, so that each resumes from its own cursor after a reboot, and
+// machines may come and go. One goroutine owns it.
+type logStream struct {
+	*request
+	query journal.Query
+	// sources are by machine ID.
+	sources map[string]*logSource
+	batches chan logBatch
+	readers sync.WaitGroup
+}
+
+type logSource struct {
+	// cursor is that of the last entry that the browser got. If there is none, read tells whether it has looked.
+	cursor string
+	read   bool
+
+	running bool
+	// tried is when the last command started or ended, and pause how long to wait after its end.
+	tried   time.Time
+	pause   time.Duration
+	problem error
+}
+
+// logBatch is lines of a machine, or the end of its command with the reason.
+type logBatch struct {
+	source *logSource
+	lines  []logLine
+	ended  error
+}
+
+// followLogs streams the lines after the positions in the parameters "at". The browser opens it again whenever it ends.
+func (c *console) followLogs(list machineLister) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		session, err := c.authenticate(req)
+		if err != nil {
+			http.Error(w, "sign in first", http.StatusUnauthorized)
+			return
+		}
+		ctx, cancel := context.WithTimeout(auth.NewContext(req.Context(), session), journal.MaxTime-time.Minute)
+		s := &logStream{
+			request: &request{console: c, Request: req, session: session},
+			sources: map[string]*logSource{}, batches: make(chan logBatch, journal.MaxFollowed),
+		}
+		defer s.readers.Wait()
+		defer cancel()
+		if err := s.prepare(ctx, list); err != nil {
+			http.Error(w, err.Error(), errs.KindOf(err).HTTPStatus())
+			return
+		}
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		s.follow(ctx, list, func(m logMessage) bool {
+			return json.NewEncoder(w).Encode(m) == nil && http.NewResponseController(w).Flush() == nil
+		})
+	}
+}
+
+func (s *logStream) prepare(ctx context.Context, list machineLister) error {
+	name, machines, err := list(ctx, s.request)
+	if err != nil {
+		return err
+	}
+	if err := s.mayExec(name); err != nil {
+		return err
+	}
+	pool, err := s.getPool(ctx, name)
+	if err != nil {
+		return err
+	}
+	if s.query, err = s.logQuery(pool); err != nil {
+		return err
+	}
+	s.query.Follow, s.query.Until = true, time.Time{}
+	for _, at := range s.Form["at"] {
+		id, cursor, _ := strings.Cut(at, " ")
+		s.sources[id] = &logSource{cursor: cursor, read: true}
+	}
+	return tooManyToFollow(filter(machines, state.Living))
+}
+
+// follow returns when the browser is gone, or has to ask again to learn what stands in the way.
+func (s *logStream) follow(ctx context.Context, list machineLister, send func(logMessage) bool) {
+	check := func() bool {
+		_, machines, err := list(ctx, s.request)
+		machines = filter(machines, state.Living)
+		return err == nil && tooManyToFollow(machines) == nil && send(logMessage{Problems: s.attend(ctx, machines)})
+	}
+	tick := time.NewTicker(followTick)
+	defer tick.Stop()
+	for alive := check(); alive; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			alive = check()
+		case b := <-s.batches:
+			if b.ended != nil {
+				b.source.stop(b.ended)
+				alive = !errs.Is(b.ended, errs.Denied) && !errs.Is(b.ended, errs.Unauthenticated)
+				continue
+			}
+			for _, l := range b.lines {
+				if _, cursor, ok := strings.Cut(l.At, " "); ok {
+					b.source.cursor = cursor
+				}
+			}
+			alive = send(logMessage{Lines: b.lines})
+		}
+	}
+}
+
+func (s *logSource) stop(cause error) {
+	if time.Since(s.tried) > maxRetryPause {
+		s.pause = 0
+	}
+	s.running, s.problem, s.tried, s.pause = false, cause, time.Now(), min(2*s.pause+time.Second, maxRetryPause)
+}
+
+// attend starts the commands that are due, and says which machines are not followed.
+func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine) (problems []string) {
+	if len(machines) == 0 {
+		return []string{noMachineRuns}
+	}
+	for _, m := range machines {
+		source := s.sources[nameOf(m)]
+		if source == nil {
+			source = &logSource{}
+			s.sources[nameOf(m)] = source
+		}
+		switch phase := m.GetStatus().GetPhase(); {
+		case source.running:
+			source.problem = nil
+		case phase < provisionrv1.Phase_PHASE_CONVERGING, phase == provisionrv1.Phase_PHASE_UNREACHABLE:
+			source.problem, source.pause = errs.New(errs.Unavailable, "its agent is not connected"), 0
+		case time.Since(source.tried) >= source.pause:
+			s.start(ctx, m, source)
+		}
+		if source.problem != nil {
+			problems = append(problems, findings.Name(m)+": "+source.problem.Error())
+		}
+	}
+	return problems
+}
+
+func (s *logStream) start(ctx context.Context, m *provisionrv1.Machine, source *logSource) {
+	q := s.query
+	if q.Cursor = source.cursor; source.read || q.Cursor != "" {
+		q.Lines = journal.All
+	}
+	source.running, source.tried = true, time.Now()
+	s.readers.Go(func() {
+		err := s.journalOf(m).Read(ctx, q, func(entries []journal.Entry) error {
+			b := logBatch{source: source}
+			for _, e := range entries {
+				b.lines = append(b.lines, lineOf(m, e))
+			}
+			if b.lines == nil {
+				return nil
+			}
+			select {
+			case s.batches <- b:
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(slowBrowser):
+				return errs.New(errs.Exhausted, "it logs faster than this page reads")
+			}
+		})
+		if err == nil {
+			err = errs.New(errs.Unavailable, "journalctl has ended")
+		}
+		select {
+		case s.batches <- logBatch{source: source, ended: err}:
+		case <-ctx.Done():
+		}
+	})
+}

@@ -1,0 +1,139 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/journal"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func journalEntry(n int, message string) string {
+	return fmt.Sprintf(`{"__CURSOR":"%d","__REALTIME_TIMESTAMP":"%d","MESSAGE":%q}`+"\n", n, n, message)
+}
+
+func flagValue(req *provisionrv1.ExecRequest, flag string) string {
+	for _, arg := range req.Command {
+		if value, ok := strings.CutPrefix(arg, flag+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+func TestLogsOfAPoolAreMergedByTime(t *testing.T) {
+	f := newFixture(t).withMachines(3)
+	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+		switch req.Selector {
+		case "m-1":
+			send(printed("", journalEntry(3, markup)+journalEntry(1, "first of "+flagValue(req, "--unit"))))
+		case "m-2":
+			send(printed("", journalEntry(2, "second")))
+		default:
+			send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: "not connected"}})
+		}
+	}
+	w := f.send("GET", "/pools/web/logs")
+	if !regexp.MustCompile(`(?s)web-1 .*first of nginx.*web-2 .*second.*web-1 .*&lt;evil&gt;`).Match(w.Body.Bytes()) {
+		t.Errorf("got %s", w.Body)
+	}
+	expect(t, w, http.StatusOK, "web-3: not connected")
+	expect(t, w, http.StatusOK, `data-seconds="0"`)
+	expect(t, w, http.StatusOK, "logs.jsonl?at=m-1&#43;3&amp;at=m-2&#43;2&amp;q=")
+}
+
+func TestALinkToLogsOnlyReads(t *testing.T) {
+	f := newFixture(t).withMachines(1)
+	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, _ func(*provisionrv1.ExecResponse)) {
+		if _, ok := journal.Reads(req.Command); !ok {
+			t.Errorf("ran %q", req.Command)
+		}
+	}
+	expect(t, f.send("GET", "/machines/web-1/logs?unit=--rotate&q=--flush"), http.StatusOK, "No unit <code>--rotate")
+	for query, want := range map[string]string{"unit=a+b": "cannot read unit", "since=--rotate": "cannot read since", "q=%00": "cannot read the filter"} {
+		expect(t, f.send("GET", "/machines/web-1/logs?"+query), http.StatusBadRequest, want)
+		expect(t, f.send("GET", "/machines/web-1/logs.jsonl?"+query), http.StatusBadRequest, want)
+	}
+}
+
+func TestAMisspeltUnitGetsAHint(t *testing.T) {
+	w := newFixture(t).withMachines(2).send("GET", "/pools/web/logs?unit=ngnix&since=2d")
+	expect(t, w, http.StatusOK, `Did you mean <a href="?since=2d&amp;unit=nginx">nginx</a>?`)
+}
+
+func TestLogsOfTooManyMachinesAreRefused(t *testing.T) {
+	f := newFixture(t).withMachines(journal.MaxFollowed + 1)
+	f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) {
+		t.Error("a command ran")
+	}
+	expect(t, f.send("GET", "/pools/web/logs?unit=ssh"), http.StatusOK, `href="/machines/m-33/logs?unit=ssh"`)
+	expect(t, f.send("GET", "/pools/web/logs.jsonl"), http.StatusBadRequest, "cannot follow the logs of 33 machines: the limit is 32")
+}
+
+// stalledBrowser takes its time for each write.
+type stalledBrowser struct {
+	*httptest.ResponseRecorder
+	delay time.Duration
+}
+
+func (b stalledBrowser) Write(data []byte) (int, error) {
+	time.Sleep(b.delay)
+	return b.ResponseRecorder.Write(data)
+}
+
+func TestFollowingResumesWithoutLosingOrRepeatingLines(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"fast browser": 0, "slow browser": 3 * slowBrowser} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t).withMachines(2)
+				var running atomic.Int32
+				// Each journal has the entries 1 to 9, and the connection breaks after every few.
+				f.exec = func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+					running.Add(1)
+					defer running.Add(-1)
+					from, _ := strconv.Atoi(flagValue(req, "--cursor"))
+					for n := max(from, 1); n <= min(from+3, 9); n++ {
+						send(printed("", journalEntry(n, fmt.Sprint(n))))
+					}
+					if from == 9 {
+						<-ctx.Done()
+					}
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Minute)
+				defer cancel()
+				r := httptest.NewRequestWithContext(ctx, "GET", "/pools/web/logs.jsonl?"+url.Values{"at": {"m-1 4", "m-2 "}}.Encode(), nil)
+				r.AddCookie(&http.Cookie{Name: cookieName(r, sessionCookie), Value: "secret"})
+				w := stalledBrowser{httptest.NewRecorder(), delay}
+				f.ServeHTTP(w, r)
+
+				got := map[string]string{}
+				for line := range strings.Lines(w.Body.String()) {
+					var m logMessage
+					if err := json.Unmarshal([]byte(line), &m); err != nil {
+						t.Fatal(err)
+					}
+					for _, l := range m.Lines {
+						got[l.Machine] += l.Text
+					}
+				}
+				if got["web-1"] != "56789" || got["web-2"] != "123456789" {
+					t.Errorf("got %v, want 5 to 9 of web-1 and 1 to 9 of web-2", got)
+				}
+				if synctest.Wait(); running.Load() != 0 {
+					t.Errorf("%d commands outlive the page", running.Load())
+				}
+			})
+		})
+	}
+}
