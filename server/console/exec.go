@@ -18,7 +18,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/console/execution"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -99,7 +98,7 @@ func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarg
 		t.parents = append(machineParents(pool), link{Text: t.name, URL: "/machines/" + t.selector})
 	}
 	for _, m := range machines {
-		if state.Living(m) {
+		if isRunning(m) {
 			t.running = append(t.running, findings.Name(m))
 		} else {
 			t.stopped = append(t.stopped, findings.Name(m))

@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/internal/journal"
 	"github.com/provisionr/provisionr/internal/schedule/job"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -127,7 +126,7 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 		return nil
 	}
 	p.Command = v.command(selector, q)
-	machines = filter(machines, state.Living)
+	machines = filter(machines, isRunning)
 	if p.Error = tooManyToFollow(machines); p.Error != nil {
 		var links []link
 		for _, m := range firstIf(machines, func(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }) {
@@ -152,6 +151,12 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 		v.Follow = r.URL.EscapedPath() + ".jsonl?" + query.Encode()
 	}
 	return nil
+}
+
+// isRunning reports whether the API includes a machine when it runs a command on its pool.
+func isRunning(m *provisionrv1.Machine) bool {
+	phase := m.GetStatus().GetPhase()
+	return phase > provisionrv1.Phase_PHASE_LAUNCHING && phase != provisionrv1.Phase_PHASE_GONE
 }
 
 func tooManyToFollow(machines []*provisionrv1.Machine) error {

@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/internal/journal"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -121,14 +120,14 @@ func (s *logStream) prepare(ctx context.Context, list machineLister) error {
 		id, cursor, _ := strings.Cut(at, " ")
 		s.sources[id] = &logSource{cursor: cursor, read: true}
 	}
-	return tooManyToFollow(filter(machines, state.Living))
+	return tooManyToFollow(filter(machines, isRunning))
 }
 
 // follow returns when the browser is gone, or has to ask again to learn what stands in the way.
 func (s *logStream) follow(ctx context.Context, list machineLister, send func(logMessage) bool) {
 	check := func() bool {
 		_, machines, err := list(ctx, s.request)
-		machines = filter(machines, state.Living)
+		machines = filter(machines, isRunning)
 		return err == nil && tooManyToFollow(machines) == nil && send(logMessage{Problems: s.attend(ctx, machines)})
 	}
 	tick := time.NewTicker(followTick)
