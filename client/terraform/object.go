@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,7 +16,8 @@ import (
 
 	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/origin"
+	"github.com/provisionr/provisionr/internal/plantext"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -110,12 +112,7 @@ func (r *object) effects(ctx context.Context, config tftypes.Value) (effects []s
 	}
 	plan, err := r.api.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
 	for _, c := range plan.GetChanges() {
-		for _, alike := range findings.Fold(slices.Concat(c.Errors, c.Losses, c.Machines, c.Moves, c.Effects, c.Interrupts, c.Warnings)) {
-			effects = append(effects, alike.Shown...)
-			if len(alike.Folded) > 0 {
-				effects = append(effects, alike.More())
-			}
-		}
+		effects = append(effects, plantext.Fold(slices.Concat(c.Errors, c.Losses, c.Machines, c.Moves, c.Effects, c.Interrupts, c.Warnings))...)
 	}
 	return effects, err
 }
@@ -137,7 +134,12 @@ func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Ob
 
 // apply returns the generation that the object has now, if it is a pool and the servers tell.
 func (r *object) apply(ctx context.Context, o *provisionrv1.Object) (generation uint64, err error) {
-	applied, err := r.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+	req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}}
+	if o.GetPool() != nil {
+		module, _ := os.Getwd() // A provider runs in the root module. The origin is of use without it too.
+		req.Origins = map[string]*provisionrv1.Origin{spec.Name(o): origin.New("OpenTofu", module)}
+	}
+	applied, err := r.api.Manifests.Apply(ctx, req)
 	for _, change := range applied.GetChanges() {
 		generation = max(generation, change.GetGeneration())
 	}

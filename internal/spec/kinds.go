@@ -107,7 +107,7 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 	case "Metadata":
 		return f.Number() >= 10 // uid, generation, version, created, deleted
 	case "Pool":
-		return f.Name() == "status" || f.Name() == "rollout" || f.Name() == "fleet" || f.Name() == "initializations" || f.Name() == "images"
+		return f.Number() > 4 // all but apiVersion, kind, metadata and spec
 	case "PoolSpec":
 		return f.Name() == "keep_size"
 	case "Network":

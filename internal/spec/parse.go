@@ -39,6 +39,8 @@ type Options struct {
 	Inputs compose.Inputs
 	// Warn receives what is probably a mistake in manifests that are valid. It may be nil.
 	Warn func(Problem)
+	// Files receives the name of the source that each object is in. It may be nil.
+	Files map[*provisionrv1.Object]string
 }
 
 // Parse reads the manifests in a file of YAML documents and checks them. The error is of kind Invalid and wraps Problems.
@@ -65,6 +67,9 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 	for _, d := range docs {
 		if d.object != nil {
 			objects = append(objects, d.object)
+		}
+		if options.Files != nil {
+			options.Files[d.object] = d.file
 		}
 	}
 	problems = append(problems, check(docs, options, left)...)

@@ -97,6 +97,9 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if snapshot.FeatureLevel() >= state.LevelFailures {
 		cmd.GetApplyObjects().Undo = undo
 	}
+	if snapshot.FeatureLevel() >= state.LevelOrigins {
+		cmd.GetApplyObjects().Origins = req.Origins
+	}
 	after, refused := s.Future(auth.CallerOf(ctx), cmd)
 	if refused != nil {
 		// Propose it anyway, so that a repeated request gets its original result.
@@ -173,7 +176,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			m.Uid, m.Generation, m.Created, m.Deleted = "", 0, nil, nil
 		}
 		if p := o.GetPool(); p != nil {
-			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images = nil, nil, nil, nil, nil
+			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images, p.Origin = nil, nil, nil, nil, nil, nil
 		}
 		if p := o.GetProvider(); p != nil {
 			p.Status = nil

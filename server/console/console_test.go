@@ -111,8 +111,7 @@ func TestConfirmationsShowAndCountEverything(t *testing.T) {
 		return nil
 	}
 	page := f.send("GET", "/pools/big/scale?review&size=1")
-	expect(t, page, http.StatusOK, "<summary>and 170 more like this, 180 in all</summary>")
-	expect(t, page, http.StatusOK, "<li>delete big-200</li>")
+	expect(t, page, http.StatusOK, "<li>delete big-[21-200]</li>")
 	expect(t, page, http.StatusOK, `<span class="added">&#43;\u202ea`)
 }
 

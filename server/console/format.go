@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/plantext"
 	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -39,7 +40,7 @@ func templateFuncs() template.FuncMap {
 
 		"count":   text.Count,
 		"elapsed": elapsed,
-		"fold":    findings.Fold,
+		"fold":    plantext.Fold,
 		"hint":    errs.HintOf,
 		"join":    strings.Join,
 		"lines":   diffLines,

@@ -94,7 +94,11 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		if err := a.spendLink(kind.ApplyObjects.GetSpentLink()); err != nil {
 			return err
 		}
-		return a.applyObjects(kind.ApplyObjects.GetObjects(), kind.ApplyObjects.GetUids())
+		err := a.applyObjects(kind.ApplyObjects.GetObjects(), kind.ApplyObjects.GetUids())
+		if err == nil {
+			a.recordOrigins(kind.ApplyObjects)
+		}
+		return err
 	case *raftlogv1.Command_SetRecord:
 		return a.setRecord(kind.SetRecord)
 	case *raftlogv1.Command_DeleteObject:

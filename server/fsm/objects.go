@@ -109,7 +109,9 @@ func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid
 	if err := rules.Name(kind, name); err != nil {
 		return 0, nil, err
 	}
-	if v := wanted.GetVersion(); v != nil && !proto.Equal(v, present.GetVersion()) {
+	// From that level on, an empty version says that the object was not there.
+	absent := present == nil && proto.Size(wanted.GetVersion()) == 0 && a.FeatureLevel() >= state.LevelOrigins
+	if v := wanted.GetVersion(); v != nil && !absent && !proto.Equal(v, present.GetVersion()) {
 		return 0, nil, errs.New(errs.Conflict, "%s %s has changed since it was read", kind, name).WithHint("read it again and repeat the change")
 	}
 	m := &provisionrv1.Metadata{Name: name, Labels: wanted.GetLabels(), Annotations: wanted.GetAnnotations(), Version: a.version}

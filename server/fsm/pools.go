@@ -75,7 +75,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 			return err
 		}
 	}
-	pool.Initializations, pool.Images = present.GetInitializations(), present.GetImages()
+	pool.Initializations, pool.Images, pool.Origin = present.GetInitializations(), present.GetImages(), present.GetOrigin()
 	a.startRollout(present, pool, leaver)
 	a.Put(pool)
 	for n := range a.PoolNames(pool) {

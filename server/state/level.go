@@ -58,6 +58,8 @@ const (
 	LevelMetadata = 6
 	// LevelReclaims takes spot notices from agents, and drains a reclaimed machine at once.
 	LevelReclaims = 6
+	// LevelOrigins stores where a pool was applied from, and lets an object with an empty version be created, but not overwritten.
+	LevelOrigins = 6
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

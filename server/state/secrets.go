@@ -86,19 +86,7 @@ func (s *Snapshot) secrets(deleted bool) iter.Seq[*provisionrv1.Secret] {
 func SecretsOf(p *provisionrv1.Pool) []string { return SecretsIn(p.GetSpec()) }
 
 // SecretsIn is [SecretsOf] for a spec.
-func SecretsIn(spec *provisionrv1.PoolSpec) []string {
-	var names []string
-	for _, f := range spec.GetFiles() {
-		if f.GetSecret() != "" {
-			names = append(names, f.GetSecret())
-		}
-	}
-	for _, site := range sites.Templates(spec) {
-		names = append(names, tmpl.Secrets(site.Text)...)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
+func SecretsIn(spec *provisionrv1.PoolSpec) []string { return sites.Secrets(spec) }
 
 // PoolsWithSecret yields the pools that refer to a secret, by name.
 func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {

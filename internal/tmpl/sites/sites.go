@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -73,4 +74,19 @@ func Of(spec *provisionrv1.PoolSpec) (all []Site) {
 		addEnvironment(t.GetEnvironment())
 	}
 	return all
+}
+
+// Secrets returns the names of the secrets that a pool's files and templates refer to, sorted.
+func Secrets(spec *provisionrv1.PoolSpec) []string {
+	var names []string
+	for _, f := range spec.GetFiles() {
+		if f.GetSecret() != "" {
+			names = append(names, f.GetSecret())
+		}
+	}
+	for _, site := range Templates(spec) {
+		names = append(names, tmpl.Secrets(site.Text)...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

@@ -194,6 +194,9 @@ func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisio
 			if outcomes[p.Metadata.Name] != 0 {
 				p.Metadata.Generation++
 			}
+			if p.Origin = r.Origins[p.Metadata.Name]; p.Origin == nil {
+				p.Origin = f.pools[p.Metadata.Name].GetOrigin()
+			}
 			f.pools[p.Metadata.Name] = p
 			f.resize(p)
 			changes[i].Generation = 1

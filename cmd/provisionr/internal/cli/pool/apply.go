@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -84,7 +85,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		return err
 	}
 	f.text.Changes(s.Out, plan.Changes)
-	if n := preview.CountRefused(plan.Changes); n > 0 {
+	if n := plantext.CountRefused(plan.Changes); n > 0 {
 		return preview.Refusal(n)
 	}
 	var pools []string
@@ -93,7 +94,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			pools = append(pools, p.GetMetadata().GetName())
 		}
 	}
-	n, together := preview.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
+	n, together := plantext.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
 	if n > 0 || together {
 		var question strings.Builder
 		f.text.Losses(&question, plan.Changes)
@@ -110,9 +111,11 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			return err
 		}
 	}
-	goals := goalsOf(pools, false)
-	if n > 0 {
-		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: session.RequestID()})
+	goals, origins := goalsOf(pools, false), f.manifest.origins(objects)
+	if n == 0 {
+		adopt(ctx, c, plan.GetVersion(), objects, origins)
+	} else {
+		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, Origins: origins, RequestId: session.RequestID()})
 		if err != nil {
 			return err
 		}

@@ -18,6 +18,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/linediff"
+	"github.com/provisionr/provisionr/internal/origin"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -53,13 +55,19 @@ your text is kept in a file whose name is printed.`,
 }
 
 func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFlags, r object.Resource, name string) (err error) {
-	_, original, err := currentManifest(ctx, c, r, name)
+	before, original, err := currentManifest(ctx, c, r, name)
 	if err != nil {
 		return err
 	}
+	shown := original
+	if from := linediff.Visible(origin.Of(before.GetPool())); from != "" {
+		// The editor covers the terminal at once, so the text says it too.
+		fmt.Fprintf(s.Err, "warning: %s: %s\n", from, origin.Overwrites)
+		shown = fmt.Appendf(nil, "# Warning: %s:\n# %s.\n%s", from, origin.Overwrites, original)
+	}
 	file, err := os.CreateTemp("", "provisionr-"+name+"-*.yaml")
 	if err == nil {
-		_, err = file.Write(original)
+		_, err = file.Write(shown)
 		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
@@ -72,7 +80,7 @@ func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFl
 			err = os.Remove(file.Name())
 		}
 	}()
-	edited, err := editFile(ctx, s, file.Name(), original)
+	edited, err := editFile(ctx, s, file.Name(), shown)
 	if err != nil {
 		return err
 	}

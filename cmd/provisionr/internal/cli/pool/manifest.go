@@ -27,6 +27,9 @@ import (
 // maxManifest bounds what is read from one file, in bytes. The parser has its own, lower bound.
 const maxManifest = 16 << 20
 
+// inputName is what errors call standard input.
+const inputName = "input"
+
 // manifestFlags say where manifests come from.
 type manifestFlags struct {
 	files   []string
@@ -35,6 +38,8 @@ type manifestFlags struct {
 	bases                []string
 	sets, vars, varFiles []string
 	sources              source.Reader
+	// places has the file of each object that was read.
+	places map[*provisionrv1.Object]string
 }
 
 func (f *manifestFlags) register(cmd *cobra.Command) {
@@ -79,7 +84,8 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 		}
 	}
 	warn := func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
-	objects, err := spec.ParseAll(sources, spec.Options{Inputs: inputs, Warn: warn})
+	f.places = map[*provisionrv1.Object]string{}
+	objects, err := spec.ParseAll(sources, spec.Options{Inputs: inputs, Warn: warn, Files: f.places})
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +135,7 @@ func readSources(s render.Streams, file string) ([]spec.Source, error) {
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "cannot read the manifest from standard input: %w", err)
 		}
-		return []spec.Source{{Name: "input", Data: data}}, nil
+		return []spec.Source{{Name: inputName, Data: data}}, nil
 	}
 	info, err := os.Stat(file)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/plantext"
 )
 
 type planFlags struct {
@@ -79,10 +80,10 @@ func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFla
 	if err := f.output.Message(s.Out, response, func() { f.text.Changes(s.Out, response.Changes) }); err != nil {
 		return err
 	}
-	if n := preview.CountRefused(response.Changes); n > 0 {
+	if n := plantext.CountRefused(response.Changes); n > 0 {
 		return preview.Refusal(n)
 	}
-	if preview.CountChanging(response.Changes) > 0 {
+	if plantext.CountChanging(response.Changes) > 0 {
 		return session.ExitChanges
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/plantext"
 )
 
 func newRolloutHistory(o *session.Options) *cobra.Command {
@@ -87,7 +88,7 @@ too, or the next apply brings the change back.`,
 			}
 			changes := []*provisionrv1.Change{plan.GetChange()}
 			text.Changes(o.Streams.Out, changes)
-			if preview.CountRefused(changes) > 0 {
+			if plantext.CountRefused(changes) > 0 {
 				return preview.Refusal(1)
 			}
 			var question strings.Builder

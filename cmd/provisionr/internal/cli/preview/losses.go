@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -32,9 +33,9 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 	}
 	text.Losses(s.Err, plan.GetChanges())
 	for _, change := range plan.GetChanges() {
-		text.list(s.Err, render.Plain, "  move: ", change.Moves)
-		text.list(s.Err, render.Plain, "  effect: ", change.Effects)
-		text.list(s.Err, render.Yellow, "  warning: ", change.Warnings)
+		text.list(s.Err, plantext.Plain, "  move: ", change.Moves)
+		text.list(s.Err, plantext.Plain, "  effect: ", change.Effects)
+		text.list(s.Err, plantext.Warn, "  warning: ", change.Warnings)
 	}
 	return plan.GetChanges(), nil
 }
@@ -73,32 +74,10 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 	return response, nil
 }
 
-// CountRefused counts the changes that have errors.
-func CountRefused(changes []*provisionrv1.Change) int {
-	n := 0
-	for _, c := range changes {
-		if len(c.Errors) > 0 {
-			n++
-		}
-	}
-	return n
-}
-
 // Refusal is the error for n changes that have errors. Each of those names its own cause, which need not be a provider.
 func Refusal(n int) error {
 	return errs.New(errs.Invalid, "cannot apply this manifest: the plan has errors in %s", render.Counted(n, "change")).
 		WithHint("see the error lines above; nothing was changed")
-}
-
-// CountChanging counts the changes whose action is not "none".
-func CountChanging(changes []*provisionrv1.Change) int {
-	n := 0
-	for _, c := range changes {
-		if c.Action != "none" || len(c.Machines) > 0 {
-			n++
-		}
-	}
-	return n
 }
 
 // ConfirmDeletion prints what goes with objects of a manifest's kind, if there is one, and asks. It fails if the first object cannot be
@@ -119,7 +98,7 @@ func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, t
 		if i == 0 && len(change.Errors) > 0 {
 			return errs.New(errs.Conflict, "%s", render.Clean(strings.Join(change.Errors, "; ")))
 		}
-		text.list(s.Err, render.Yellow, "  unless an earlier deletion frees it: ", change.Errors)
+		text.list(s.Err, plantext.Warn, "  unless an earlier deletion frees it: ", change.Errors)
 	}
 	if err := session.Confirm(ctx, s, false, question); err != nil || changes == nil {
 		return err
