@@ -102,9 +102,9 @@ func secured(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Strict-Transport-Security", "max-age=31536000")
 		h.Set("Cache-Control", "no-store")
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		r.Body = http.MaxBytesReader(w, r.Body, formLimit(r))
 		if err := r.ParseForm(); err != nil {
-			http.Error(w, "cannot read the form: "+err.Error(), http.StatusBadRequest)
+			http.Error(w, "cannot read the form: "+err.Error()+"; nothing was changed, so go back and correct it", http.StatusBadRequest)
 			return
 		}
 		// Protocol buffers cannot carry invalid UTF-8.

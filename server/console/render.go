@@ -103,6 +103,7 @@ var parseViews = sync.OnceValues(func() (views, error) {
 
 // render sends a page. The frame is nil if nobody is signed in.
 func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *frame) {
+	p = keepDraft(r, p)
 	d := document{
 		Page: p, Frame: f, URL: r.URL, Section: r.URL.Path,
 		Theme: cookie(r, themeCookie), Times: cookie(r, timesCookie), Now: time.Now().UTC(), Editor: c.assets.editorURL(),

@@ -48,6 +48,7 @@ func actions() map[string]action {
 		"/pools/{name}/pause":           {proposePause, pauseRollout},
 		"/pools/{name}/resume":          {proposeResume, resumeRollout},
 		"/pools/{name}/undo":            {proposeUndo, undoRollout},
+		"/pools/{name}/delete":          {proposeDelete, deletePool},
 		"/machines/{name}/replace":      {proposeReplace, replaceMachine},
 		"/machines/{name}/keep":         {proposeKeep, keepMachine},
 		"/machines/{name}/drain":        {proposeDrain, drainMachine},
@@ -85,6 +86,7 @@ func (c *console) routes() http.Handler {
 	mux.HandleFunc("GET /machines/{name}/logs.jsonl", c.followLogs(machineAlone))
 	mux.Handle("POST /pools/{name}/exec", c.serve(execPage(machinesOfPool)))
 	mux.Handle("POST /machines/{name}/exec", c.serve(execPage(machineAlone)))
+	c.editorRoutes(mux)
 	mux.HandleFunc("GET /changes", c.waitForChange)
 	mux.HandleFunc("POST /preferences", setPreferences)
 	mux.Handle("GET /sign-in", http.RedirectHandler("/", http.StatusSeeOther))

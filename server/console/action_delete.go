@@ -1,0 +1,54 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/origin"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func proposeDelete(ctx context.Context, r *request) (*proposal, error) {
+	pool, err := r.getPool(ctx, r.name())
+	if err != nil {
+		return nil, err
+	}
+	name := r.name()
+	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Pool", Name: name}}})
+	if err != nil {
+		return nil, err
+	}
+	form := &proposal{
+		method: provisionrv1.PoolService_DeletePool_FullMethodName, pool: name, title: "Delete " + name, parents: poolParents(name),
+		command: command("delete pool", name), Button: "Delete pool",
+		Fields: []field{{Name: "confirm", Label: "Name of the pool", Help: "Type " + name + " to confirm. This cannot be undone.", Required: true}},
+		// A later pool of the same name is another.
+		Pinned: map[string]any{"shown": digest([]string{pool.GetMetadata().GetUid(), planDigest(plan.GetChanges())})},
+	}
+	form.addPlan(plan.GetChanges()[0])
+	if from := origin.Of(pool); from != "" {
+		form.Effects = slices.Concat(form.Effects, []string{from + ": the next apply from there creates it again"})
+	}
+	return form, nil
+}
+
+func deletePool(ctx context.Context, r *request) (*page, error) {
+	if strings.TrimSpace(r.FormValue("confirm")) != r.name() {
+		return nil, errs.New(errs.Invalid, "that is not the name of this pool, so nothing was deleted").WithHint("type %s", r.name())
+	}
+	deleted := done("/pools", "Pool "+r.name()+" is being deleted. It disappears with its last machine.")
+	if pool, err := r.getPool(ctx, r.name()); errs.Is(err, errs.NotFound) || pool.GetMetadata().GetDeleted() != nil {
+		return deleted, nil // The form was submitted twice.
+	}
+	form, err := proposeDelete(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if form.Pinned["shown"] != r.FormValue("shown") {
+		return nil, errs.New(errs.Conflict, "the pool has changed since you opened this page, so nothing was deleted").WithHint("review what is lost now")
+	}
+	_, err = r.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: r.name(), RequestId: r.requestID()})
+	return deleted, err
+}

@@ -1,0 +1,131 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/origin"
+	"github.com/provisionr/provisionr/internal/plantext"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// maxAttempts bounds how often an apply is planned anew because the pool's version moved on, as it does during a rollout.
+const maxAttempts = 3
+
+// submitDraft answers the buttons Plan, Apply and Back. Whatever goes wrong, the text comes back.
+func submitDraft(ctx context.Context, r *request) (*page, error) {
+	d := r.draft()
+	if err := r.mayApply(d.Pool); err != nil || r.Form.Has("back") {
+		return r.editor(ctx, d, err), nil
+	}
+	for attempt := 1; ; attempt++ {
+		objects, warnings, err := r.parse(ctx, d)
+		if err != nil {
+			return r.editor(ctx, d, err), nil
+		}
+		plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
+		changes, confirmed := plan.GetChanges(), r.Form.Has("apply")
+		if err == nil && confirmed && plantext.CountChanging(changes) == 0 {
+			return applied(d, objects), nil // The form was submitted twice.
+		}
+		if theirs, err := r.pin(ctx, d, objects); err != nil {
+			return r.editor(ctx, d, err, theirs...), nil
+		}
+		switch {
+		case err != nil:
+			return r.editor(ctx, d, err), nil
+		case !confirmed || plantext.CountRefused(changes) > 0 || r.FormValue("shown") != planDigest(changes):
+			return r.review(ctx, d, objects, changes, warnings), nil
+		}
+		_, err = r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: fmt.Sprint(r.requestID(), "-", attempt)})
+		if err == nil {
+			return applied(d, objects), nil
+		}
+		if !errs.Is(err, errs.Conflict) || attempt == maxAttempts {
+			return r.editor(ctx, d, err), nil
+		}
+	}
+}
+
+func applied(d *draft, objects []*provisionrv1.Object) *page {
+	pools := poolsOf(objects)
+	main := nameOf(pools[max(0, slices.IndexFunc(pools, func(p *provisionrv1.Pool) bool { return nameOf(p) == d.Main }))])
+	return done("/pools/"+main+"/rollout", "The manifest is applied.")
+}
+
+// pin gives the pools the versions that they must still have at the commit. It fails if they are no longer what the draft began
+// with, and then moves the draft's base and returns the differences, so that the person can go on after seeing them.
+func (r *request) pin(ctx context.Context, d *draft, objects []*provisionrv1.Object) (theirs []*provisionrv1.FieldChange, _ error) {
+	if d.Pool == "" {
+		if r.info.GetCluster().GetFeatureLevel() >= origin.Level {
+			for _, pool := range poolsOf(objects) {
+				pool.Metadata.Version = &provisionrv1.Version{} // It must not exist.
+			}
+		}
+		return nil, r.refuseExisting(ctx, poolsOf(objects)...)
+	}
+	pool, err := r.getPool(ctx, d.Pool)
+	switch {
+	case errs.Is(err, errs.NotFound) || pool.GetMetadata().GetDeleted() != nil:
+		return nil, errs.New(errs.Conflict, "pool %s has been deleted", d.Pool).WithHint("to create it again, paste your text into New pool")
+	case err != nil:
+		return nil, err
+	case baseOf(pool) == d.Base:
+		objects[0].GetPool().Metadata.Version = pool.GetMetadata().GetVersion()
+		return nil, nil
+	}
+	if now := pool.GetMetadata().GetGeneration(); d.Generation != 0 && d.Generation < now {
+		// The earlier generation may not be kept. The next plan shows the differences in any case.
+		diff, _ := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: d.Pool, From: d.Generation, To: now, Consistency: local})
+		theirs = diff.GetFields()
+	}
+	d.Base, d.Generation = baseOf(pool), pool.GetMetadata().GetGeneration()
+	return theirs, errs.New(errs.Conflict, "pool %s has been changed since you began to edit it, so nothing was applied", d.Pool).
+		WithHint("your text is kept, but would undo that change: take over what should stay, and plan again")
+}
+
+// planDigest identifies what a plan changes and what that costs. The rest, such as the services that machines would restart, varies.
+func planDigest(changes []*provisionrv1.Change) string {
+	var lines []string
+	for _, c := range changes {
+		lines = append(append(lines, c.GetAction(), c.GetKind(), c.GetName()), slices.Sorted(slices.Values(c.GetLosses()))...)
+		for _, f := range c.GetFields() {
+			lines = append(lines, f.GetPath(), f.GetBefore(), f.GetAfter(), f.GetDiff())
+		}
+	}
+	return digest(lines)
+}
+
+type reviewView struct {
+	draftView
+	Losses           []plantext.Line
+	Sections         []plantext.Section
+	Summary          string
+	Warnings         []problem
+	CanApply         bool
+	Shown, RequestID string
+}
+
+// review shows the plan of a draft, in the words of the command line.
+func (r *request) review(ctx context.Context, d *draft, objects []*provisionrv1.Object, changes []*provisionrv1.Change, warnings []problem) *page {
+	p, common := r.draftPage(ctx, d, objects)
+	words, refused := plantext.Writer{Whole: true}, plantext.CountRefused(changes) > 0
+	p.view, p.Subtitle = "review", "This is the plan. Nothing has been changed yet"
+	p.Data = reviewView{
+		draftView: common, Losses: words.Losses(changes), Sections: words.Sections(changes), Summary: plantext.Summary(changes), Warnings: warnings,
+		CanApply: !refused && plantext.CountChanging(changes) > 0, Shown: planDigest(changes), RequestID: rand.Text(),
+	}
+	switch {
+	case refused:
+		p.Error = errs.New(errs.Invalid, "this manifest cannot be applied").WithHint("see the error lines of the plan")
+	case r.Form.Has("apply"):
+		p.Error = errs.New(errs.Conflict, "the plan has changed since it was shown, so nothing was applied").WithHint("review the new plan")
+	}
+	if p.Error != nil {
+		p.status = errs.KindOf(p.Error).HTTPStatus()
+	}
+	return p
+}

@@ -1,0 +1,151 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/examples"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/origin"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// editorRoutes adds the pages that create and edit pools: an editor, then the plan, then the rollout.
+func (c *console) editorRoutes(mux *http.ServeMux) {
+	for pattern, build := range map[string]handler{
+		"GET /new": newPage, "POST /new": submitDraft, "GET /pools/{name}/edit": editPage, "POST /pools/{name}/edit": submitDraft,
+	} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			// The browser's Back button then returns to the same page, with what was typed and with the base that belongs to it.
+			w.Header().Set("Cache-Control", "private, no-cache")
+			c.serve(build)(w, r)
+		})
+	}
+	mux.HandleFunc("POST /new/check", c.serveCheck)
+	mux.HandleFunc("POST /pools/{name}/edit/check", c.serveCheck)
+}
+
+// formLimit returns how many bytes the form of a request may have.
+func formLimit(r *http.Request) int64 {
+	if path := strings.TrimSuffix(r.URL.Path, "/check"); path == "/new" || strings.HasSuffix(path, "/edit") {
+		return maxDraftForm
+	}
+	return maxForm
+}
+
+func (r *request) mayApply(pool string) error {
+	if r.may(provisionrv1.ManifestService_Apply_FullMethodName, pool) {
+		return nil
+	}
+	return errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")
+}
+
+type newView struct {
+	Name, Provider field
+	Recipes        []examples.Recipe
+	Chosen         string
+}
+
+// newPage asks for a name, a provider and an example, and then opens the editor with it.
+func newPage(ctx context.Context, r *request) (*page, error) {
+	if err := r.mayApply(""); err != nil {
+		return nil, err
+	}
+	list, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	if err != nil {
+		return nil, err
+	}
+	v := newView{
+		Name:     field{Name: "name", Label: "Name", Value: strings.TrimSpace(r.FormValue("name")), Help: "Its machines are NAME-1, NAME-2 and so on. Default: the example's."},
+		Provider: field{Name: "provider", Label: "Provider", Value: r.FormValue("provider"), Required: true},
+		Recipes:  examples.Recipes(),
+	}
+	v.Chosen = cmp.Or(r.FormValue("example"), v.Recipes[0].Name)
+	for _, p := range list.GetProviders() {
+		v.Provider.Choices = append(v.Provider.Choices, nameOf(p))
+	}
+	if len(v.Provider.Choices) == 1 {
+		v.Provider.Value = cmp.Or(v.Provider.Value, v.Provider.Choices[0])
+	}
+	p := &page{view: "new", Title: "New pool", Subtitle: "Start from an example. Nothing is created before you have seen the plan", Parents: poolParents("")[:1], Command: command("init"), Data: v}
+	if !r.Form.Has("example") {
+		return p, nil
+	}
+	i := slices.Index(v.Provider.Choices, v.Provider.Value)
+	if i < 0 {
+		p.Error = errs.New(errs.Invalid, "choose a provider")
+		return p, nil
+	}
+	recipe, _ := examples.Find(v.Chosen) // Text fails likewise.
+	d := &draft{Main: cmp.Or(v.Name.Value, recipe.Pool)}
+	if d.Text, p.Error = examples.Text(v.Chosen, examples.Options{Pool: d.Main, Provider: list.GetProviders()[i]}); p.Error == nil {
+		p.Error = r.refuseExisting(ctx, &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: d.Main}})
+	}
+	if p.Error != nil {
+		return p, nil
+	}
+	return r.editor(ctx, d, nil), nil
+}
+
+func editPage(ctx context.Context, r *request) (*page, error) {
+	pool, err := r.getPool(ctx, r.name())
+	if err := cmp.Or(err, r.mayApply(r.name())); err != nil {
+		return nil, err
+	}
+	text, err := spec.Manifest(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(text) > maxDraft:
+		return nil, errTooLarge()
+	}
+	d := &draft{Pool: r.name(), Text: string(text), Base: baseOf(pool), Generation: pool.GetMetadata().GetGeneration()}
+	return r.editor(ctx, d, nil), nil
+}
+
+// draftView is what the editor and the plan have in common.
+type draftView struct {
+	Draft      *draft
+	Path, Back string
+	// Origin says where the pool's manifest is kept, and Overwrites what follows from that.
+	Origin, Overwrites string
+	Secrets            map[string]string
+}
+
+func (r *request) draftPage(ctx context.Context, d *draft, objects []*provisionrv1.Object) (*page, draftView) {
+	p := &page{Title: "New pool", Parents: poolParents("")[:1]}
+	v := draftView{Draft: d, Path: r.URL.EscapedPath(), Back: "/new", Overwrites: origin.Overwrites, Secrets: r.missingSecrets(ctx, objects)}
+	if d.Pool != "" {
+		pool, _ := r.getPool(ctx, d.Pool) // The text must be shown even if the pool is gone.
+		p.Title, p.Parents, p.Command = "Edit "+d.Pool, poolParents(d.Pool), command("edit pool", d.Pool)
+		v.Back, v.Origin = "/pools/"+d.Pool, origin.Of(pool)
+	}
+	return p, v
+}
+
+type editorView struct {
+	draftView
+	Problems []problem
+	// Unsaved is true if the text came from the person.
+	Unsaved bool
+	// Theirs is what someone else has changed meanwhile.
+	Theirs []*provisionrv1.FieldChange
+}
+
+// editor shows a draft with its problems, and the failure that led back to it, if any. It never fails, since that would lose the text.
+func (r *request) editor(ctx context.Context, d *draft, failure error, theirs ...*provisionrv1.FieldChange) *page {
+	objects, problems := r.check(ctx, d)
+	p, common := r.draftPage(ctx, d, objects)
+	if failure != nil {
+		p.status = errs.KindOf(failure).HTTPStatus()
+		if !slices.Equal(problems, problemsOf(failure)) {
+			p.Error = failure
+		}
+	}
+	p.view, p.Data = "editor", editorView{common, problems, r.Method == http.MethodPost, theirs}
+	return p
+}
