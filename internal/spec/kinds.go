@@ -115,7 +115,7 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 	case "VpnPeer":
 		return f.Name() == "address"
 	case "Provider", "Workflow":
-		return f.Name() == "status"
+		return f.Name() == "status" || f.Name() == "outage"
 	}
 	return false
 }

@@ -179,7 +179,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images, p.Origin = nil, nil, nil, nil, nil, nil
 		}
 		if p := o.GetProvider(); p != nil {
-			p.Status = nil
+			p.Status, p.Outage = nil, nil
 		}
 		if n := o.GetNetwork(); n != nil {
 			n.Written, n.HostRoutes = nil, false

@@ -111,6 +111,8 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.expirePool(kind.ExpirePool.GetPool())
 	case *raftlogv1.Command_RecordAccount:
 		return a.recordAccount(kind.RecordAccount)
+	case *raftlogv1.Command_RecordOutage:
+		return a.recordOutage(kind.RecordOutage)
 	case *raftlogv1.Command_PinImage:
 		return a.pinImage(kind.PinImage)
 	case *raftlogv1.Command_RecordBake:

@@ -129,6 +129,7 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 		}
 	}
 	provider := &provisionrv1.Provider{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
+	provider.Outage = present.GetOutage()
 	// A provider without machines may move to another account.
 	if state.SameSettings(present, wanted) || state.MachinesAt(&a.Tx.Snapshot, name) > 0 {
 		provider.Status = present.GetStatus()
@@ -162,6 +163,17 @@ func (a *applier) setAccount(present *provisionrv1.Provider, status *provisionrv
 	provider := proto.CloneOf(present)
 	provider.Status, provider.Metadata.Version = status, a.version
 	a.Put(provider)
+}
+
+func (a *applier) recordOutage(c *raftlogv1.RecordOutage) *errs.Error {
+	provider, outage := proto.CloneOf(a.Provider(c.GetProvider())), c.GetOutage()
+	if provider == nil {
+		return notFound("provider", c.GetProvider())
+	}
+	provider.Outage = &provisionrv1.ProviderOutage{Cause: clip(outage.GetCause(), maxDetail), Since: outage.GetSince(), Ended: outage.GetEnded()}
+	provider.Metadata.Version = a.version
+	a.Put(provider)
+	return nil
 }
 
 func (a *applier) deleteProvider(name string) *errs.Error {

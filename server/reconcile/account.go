@@ -142,6 +142,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 	defer timer.Stop()
 	var last time.Time
 	kicked := false
+	outages := outageRecorder{caller: caller{Loop: t.Loop}, name: name}
 	for {
 		wait := now.interval
 		select {
@@ -168,6 +169,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 		case <-ctx.Done():
 			return
 		}
+		outages.note(ctx, err, time.Now())
 		timer.Reset(max(now.rest, time.Until(last.Add(now.interval))))
 	}
 }

@@ -44,6 +44,9 @@ func MachinesAt(s *Snapshot, provider string) (n int) {
 // LevelAccounts is the feature level from which a provider's account is recorded.
 const LevelAccounts = 6
 
+// LevelOutages stores when and why a provider last failed to answer.
+const LevelOutages = 6
+
 // SameSettings reports whether two versions of a provider have the same kind and settings of that kind. If not, it may reach another
 // account.
 func SameSettings(before, after *provisionrv1.Provider) bool {

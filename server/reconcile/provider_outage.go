@@ -1,0 +1,66 @@
+package reconcile
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// outageAfter is how long lists must fail to be an outage. A provider that is still starting fails for a moment too.
+	outageAfter = 30 * time.Second
+	// outageRenewal is the least time between two records of an outage's cause, because errors differ in ports and IDs.
+	outageRenewal = 5 * time.Minute
+	// maxOutageCause limits a provider's error, in bytes.
+	maxOutageCause = 512
+)
+
+// outageRecorder commits when a provider stops and starts answering, so that every server can tell people. No decision reads that.
+type outageRecorder struct {
+	caller
+	name              string
+	failing, recorded time.Time
+}
+
+// note takes the result of a list. What it cannot commit, it commits after the next one.
+func (o *outageRecorder) note(ctx context.Context, failure error, now time.Time) {
+	s := o.Store.Read()
+	outage := o.next(s.Provider(o.name).GetOutage(), failure, now)
+	if outage == nil || s.FeatureLevel() < state.LevelOutages || ctx.Err() != nil {
+		return
+	}
+	record := &raftlogv1.RecordOutage{Provider: o.name, Outage: outage}
+	if err := o.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordOutage{RecordOutage: record}}); err == nil {
+		o.recorded = now
+	}
+}
+
+// next returns what should replace the stored outage, or nil.
+func (o *outageRecorder) next(stored *provisionrv1.ProviderOutage, failure error, now time.Time) *provisionrv1.ProviderOutage {
+	lasts := stored != nil && stored.GetEnded() == nil
+	if failure == nil {
+		o.failing = time.Time{}
+	} else if o.failing.IsZero() {
+		o.failing = now
+	}
+	switch {
+	case failure == nil && lasts:
+		return &provisionrv1.ProviderOutage{Cause: stored.GetCause(), Since: stored.GetSince(), Ended: timestamppb.New(now)}
+	case failure == nil || now.Sub(o.failing) < outageAfter:
+		return nil
+	}
+	cause := text.Head(failure.Error(), maxOutageCause)
+	switch {
+	case !lasts:
+		return &provisionrv1.ProviderOutage{Cause: cause, Since: timestamppb.New(o.failing)}
+	case cause != stored.GetCause() && now.Sub(o.recorded) >= outageRenewal:
+		return &provisionrv1.ProviderOutage{Cause: cause, Since: stored.GetSince()}
+	}
+	return nil
+}

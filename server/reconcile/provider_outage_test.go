@@ -1,0 +1,64 @@
+package reconcile_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/providertest"
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+)
+
+// unlistable is a provider whose lists fail while it has a fault, each time in other words.
+type unlistable struct {
+	*sim.Provider
+	fault *atomic.Value
+}
+
+func (u unlistable) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
+	fault, _ := u.fault.Load().(string)
+	if fault == "" {
+		return u.Provider.List(ctx)
+	}
+	return func(yield func(provider.Instance, error) bool) {
+		yield(provider.Instance{}, fmt.Errorf("%s at %s", fault, time.Now()))
+	}
+}
+
+func TestALastingOutageOfAProviderIsRecorded(t *testing.T) {
+	w, fault := &world{cloud: &providertest.Cloud{}}, &atomic.Value{}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"cloud": unlistable{w.cloud.Provider(reconciletest.ClusterID), fault}}, Instances: w.instances,
+	}, func(ctx context.Context, inner *reconciletest.World) {
+		w.World = inner
+		w.Start(ctx, nil)
+		after := func(text string, d time.Duration) *provisionrv1.ProviderOutage {
+			fault.Store(text)
+			time.Sleep(d)
+			return w.Read().Provider("cloud").GetOutage()
+		}
+		after("starting", 20*time.Second)
+		if got := after("", time.Minute); got != nil {
+			t.Errorf("a short failure is recorded as %v", got)
+		}
+		first := after("no route", 2*time.Minute)
+		if !strings.Contains(first.GetCause(), "no route") || first.GetEnded() != nil {
+			t.Fatalf("got %v, want a lasting outage with its cause", first)
+		}
+		if got := after("no route", 2*time.Minute); got != first {
+			t.Errorf("the outage was written again within minutes: %v", got)
+		}
+		after("refused", 6*time.Minute)
+		last := after("", time.Minute)
+		if !strings.Contains(last.GetCause(), "refused") || last.GetEnded() == nil || !last.GetSince().AsTime().Equal(first.GetSince().AsTime()) {
+			t.Errorf("got %v, want it ended, with its last cause and its beginning", last)
+		}
+	})
+}
