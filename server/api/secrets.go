@@ -25,18 +25,7 @@ func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListS
 	if err != nil {
 		return nil, err
 	}
-	resp := &provisionrv1.ListSecretsResponse{Version: snapshot.Version()}
-	for secret := range snapshot.Secrets() {
-		if state.IsRunSecret(secret.GetMetadata().GetName()) {
-			continue
-		}
-		info := &provisionrv1.SecretInfo{Metadata: secret.GetMetadata(), Revision: secret.GetRevision()}
-		for p := range snapshot.PoolsWithSecret(secret.GetMetadata().GetName()) {
-			info.Pools = append(info.Pools, p.GetMetadata().GetName())
-		}
-		resp.Secrets = append(resp.Secrets, info)
-	}
-	return resp, nil
+	return &provisionrv1.ListSecretsResponse{Secrets: snapshot.SecretInfos(), Version: snapshot.Version()}, nil
 }
 
 // PutSecret encrypts the value before proposing it, so that no log entry or snapshot contains the plain text.

@@ -57,9 +57,13 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	if present != nil {
 		m.Labels, m.Annotations = present.GetMetadata().GetLabels(), present.GetMetadata().GetAnnotations()
 	}
-	a.Put(&provisionrv1.Secret{
+	secret := &provisionrv1.Secret{
 		Metadata: m, Revision: wanted.GetRevision(), Ciphertext: wanted.GetCiphertext(), KeyVersion: wanted.GetKeyVersion(), Earlier: earlier,
-	})
+	}
+	if a.FeatureLevel() >= state.LevelSecretTimes {
+		secret.Changed = a.now
+	}
+	a.Put(secret)
 	reason := "SecretChanged"
 	if what == created {
 		reason = "SecretCreated"

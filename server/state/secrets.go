@@ -92,28 +92,11 @@ func SecretsIn(spec *provisionrv1.PoolSpec) []string { return sites.Secrets(spec
 func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {
 	return func(yield func(*provisionrv1.Pool) bool) {
 		for p := range s.Pools() {
-			// The demand's secret is not among SecretsOf, because machines must not get it.
-			refers := slices.Contains(SecretsOf(p), name) || name != "" && p.GetSpec().GetScaling().GetDemand().GetSecret() == name
-			if (refers || s.earlierGenerationUses(p, name)) && !yield(p) {
+			if _, uses := s.secretUses(p)[name]; uses && !yield(p) {
 				return
 			}
 		}
 	}
-}
-
-// earlierGenerationUses reports whether machines that a rollout has not reached yet need a secret.
-func (s *Snapshot) earlierGenerationUses(p *provisionrv1.Pool, secret string) bool {
-	for r := range s.Revisions(p.GetMetadata().GetName()) {
-		if r.GetGeneration() < Wanted(p, nil) || !slices.Contains(SecretsOf(s.PoolAt(p, r.GetGeneration())), secret) {
-			continue
-		}
-		for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-			if Wanted(p, m) == r.GetGeneration() {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // WorkflowUses reports whether a workflow names a secret literally.

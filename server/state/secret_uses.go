@@ -1,0 +1,79 @@
+package state
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// LevelSecretTimes stores when the value of a secret was set.
+const LevelSecretTimes = 6
+
+// SecretInfos describes each secret and what uses it, by name. It leaves out those of runs.
+func (s *Snapshot) SecretInfos() []*provisionrv1.SecretInfo {
+	var infos []*provisionrv1.SecretInfo
+	byName := map[string]*provisionrv1.SecretInfo{}
+	for secret := range s.Secrets() {
+		name := secret.GetMetadata().GetName()
+		if IsRunSecret(name) {
+			continue
+		}
+		info := &provisionrv1.SecretInfo{Metadata: secret.GetMetadata(), Revision: secret.GetRevision(), Changed: secret.GetChanged()}
+		if info.Revision == 1 {
+			info.Changed = cmp.Or(info.Changed, secret.GetMetadata().GetCreated())
+		}
+		for w := range s.Workflows() {
+			if WorkflowUses(w, name) {
+				info.Workflows = append(info.Workflows, w.GetMetadata().GetName())
+			}
+		}
+		for z := range s.ZonesWithSecret(name) {
+			info.Zones = append(info.Zones, z.GetMetadata().GetName())
+		}
+		infos, byName[name] = append(infos, info), info
+	}
+	for p := range s.Pools() {
+		for name, earlier := range s.secretUses(p) {
+			if info := byName[name]; info != nil {
+				info.Pools, info.Earlier = append(info.Pools, p.GetMetadata().GetName()), append(info.Earlier, earlier...)
+			}
+		}
+	}
+	return infos
+}
+
+// secretUses has a key for each secret that a pool needs, with the earlier revisions of it that are in use. It counts the machines that a
+// rollout has not reached yet.
+func (s *Snapshot) secretUses(p *provisionrv1.Pool) map[string][]*provisionrv1.EarlierSecretUse {
+	pool, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+	machines := map[uint64]uint32{current: 0}
+	for m := range s.MachinesOf(pool) {
+		n := machines[Wanted(p, m)]
+		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
+			n++
+		}
+		machines[Wanted(p, m)] = n
+	}
+	uses := map[string][]*provisionrv1.EarlierSecretUse{}
+	// The demand's secret is not among SecretsOf, because machines must not get it.
+	if name := p.GetSpec().GetScaling().GetDemand().GetSecret(); name != "" {
+		uses[name] = nil
+	}
+	for _, generation := range slices.Sorted(maps.Keys(machines)) {
+		for _, name := range SecretsOf(s.PoolAt(p, generation)) {
+			earlier := uses[name]
+			if revision := s.Revision(pool, generation).GetSecrets()[name]; revision != 0 && (machines[generation] > 0 || generation == current) {
+				i := slices.IndexFunc(earlier, func(u *provisionrv1.EarlierSecretUse) bool { return u.Revision == revision })
+				if i < 0 {
+					i, earlier = len(earlier), append(earlier, &provisionrv1.EarlierSecretUse{Pool: pool, Revision: revision})
+				}
+				earlier[i].Machines += machines[generation]
+				earlier[i].Stays = generation == current
+			}
+			uses[name] = earlier
+		}
+	}
+	return uses
+}
