@@ -3,6 +3,7 @@ package findings
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -47,20 +48,25 @@ type Sheet struct {
 	// Assumptions are those that any of the machines has a proof of.
 	Assumptions []string
 
-	names  map[string]string
-	proofs map[cell][]*provisionrv1.Proof
+	// rows has an entry for each machine ID.
+	rows map[string]*row
 }
 
-type cell struct{ machine, assumption string }
+type row struct {
+	name   string
+	leaves bool
+	// proofs are sorted by assumption.
+	proofs []*provisionrv1.Proof
+	// reported counts the results of the assumptions that have proofs.
+	reported Totals
+}
 
 // NewSheet arranges the answer of ListProofs or VerifyPool.
 func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sheet {
-	s := Sheet{Pool: pool, names: map[string]string{}, proofs: map[cell][]*provisionrv1.Proof{}}
-	leaving := map[string]bool{}
+	s := Sheet{Pool: pool, rows: make(map[string]*row, len(list.GetMachines()))}
 	for _, m := range list.GetMachines() {
-		id := m.GetMetadata().GetName()
-		s.names[id], leaving[id] = Name(m), Leaves(m)
-		if !leaving[id] {
+		s.rows[m.GetMetadata().GetName()] = &row{name: Name(m), leaves: Leaves(m)}
+		if !Leaves(m) {
 			s.Machines = append(s.Machines, m)
 		}
 	}
@@ -68,12 +74,21 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 		return cmp.Or(cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
 			a.GetMetadata().GetCreated().AsTime().Compare(b.GetMetadata().GetCreated().AsTime()))
 	})
+	for proofs := range runs(list.GetProofs(), (*provisionrv1.Proof).GetMachine) {
+		id := proofs[0].GetMachine()
+		if s.rows[id] == nil {
+			s.rows[id] = &row{}
+		}
+		s.rows[id].proofs = append(s.rows[id].proofs, proofs...)
+	}
 	assumptions := map[string]bool{}
-	for _, p := range list.GetProofs() {
-		at := cell{p.GetMachine(), p.GetAssumption()}
-		s.proofs[at] = append(s.proofs[at], p)
-		if !leaving[at.machine] {
-			assumptions[at.assumption] = true
+	for _, r := range s.rows {
+		slices.SortStableFunc(r.proofs, func(a, b *provisionrv1.Proof) int { return compareAssumption(a, b.GetAssumption()) })
+		for proofs := range runs(r.proofs, (*provisionrv1.Proof).GetAssumption) {
+			if !r.leaves {
+				assumptions[proofs[0].GetAssumption()] = true
+				r.reported[s.worst(proofs)]++
+			}
 		}
 	}
 	known := spec.Assumptions()
@@ -81,6 +96,31 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 		return cmp.Or(cmp.Compare(place(known, a), place(known, b)), cmp.Compare(a, b))
 	})
 	return s
+}
+
+// runs yields the longest stretches of proofs that have the same key.
+func runs(proofs []*provisionrv1.Proof, key func(*provisionrv1.Proof) string) iter.Seq[[]*provisionrv1.Proof] {
+	return func(yield func([]*provisionrv1.Proof) bool) {
+		for from, to := 0, 0; from < len(proofs); from = to {
+			for to < len(proofs) && key(proofs[to]) == key(proofs[from]) {
+				to++
+			}
+			if !yield(proofs[from:to]) {
+				return
+			}
+		}
+	}
+}
+
+func compareAssumption(p *provisionrv1.Proof, assumption string) int {
+	return strings.Compare(p.GetAssumption(), assumption)
+}
+
+func (s Sheet) row(id string) row {
+	if r := s.rows[id]; r != nil {
+		return *r
+	}
+	return row{}
 }
 
 // place follows spec.Assumptions. Checks, and what only a newer agent proves, come last.
@@ -92,11 +132,17 @@ func place(known []string, assumption string) int {
 }
 
 // Name returns the slot of a machine ID, or the ID.
-func (s Sheet) Name(id string) string { return cmp.Or(s.names[id], id) }
+func (s Sheet) Name(id string) string { return cmp.Or(s.row(id).name, id) }
 
 // Proofs returns what each observer reported about an assumption on a machine.
 func (s Sheet) Proofs(m *provisionrv1.Machine, assumption string) []*provisionrv1.Proof {
-	return s.proofs[cell{m.GetMetadata().GetName(), assumption}]
+	all := s.row(m.GetMetadata().GetName()).proofs
+	from, _ := slices.BinarySearchFunc(all, assumption, compareAssumption)
+	to := from
+	for to < len(all) && all[to].GetAssumption() == assumption {
+		to++
+	}
+	return all[from:to:to]
 }
 
 // ResultOf returns one observer's result.
@@ -118,8 +164,12 @@ func (s Sheet) ResultOf(p *provisionrv1.Proof) Result {
 
 // Result returns the worst result of any observer. A silent peer is ignored while another observer can repeat the proof.
 func (s Sheet) Result(m *provisionrv1.Machine, assumption string) Result {
+	return s.worst(s.Proofs(m, assumption))
+}
+
+func (s Sheet) worst(proofs []*provisionrv1.Proof) Result {
 	worst, counted := Proven, false
-	for _, p := range s.Proofs(m, assumption) {
+	for _, p := range proofs {
 		result := s.ResultOf(p)
 		if silentPeer := result == Missing && p.GetObserver() != p.GetMachine(); !silentPeer {
 			worst, counted = max(worst, result), true
@@ -131,12 +181,14 @@ func (s Sheet) Result(m *provisionrv1.Machine, assumption string) Result {
 	return worst
 }
 
-// Totals counts the results of the machines.
+// Totals counts the results of machines that do not leave.
 func (s Sheet) Totals(machines ...*provisionrv1.Machine) Totals {
 	var t Totals
 	for _, m := range machines {
-		for _, a := range s.Assumptions {
-			t[s.Result(m, a)]++
+		t[Missing] += len(s.Assumptions)
+		for result, n := range s.row(m.GetMetadata().GetName()).reported {
+			t[result] += n
+			t[Missing] -= n
 		}
 	}
 	return t
@@ -173,6 +225,9 @@ func (s Sheet) Gaps() []Gap {
 	var gaps []Gap
 	places := map[cause]int{}
 	for _, m := range s.Machines {
+		if s.Totals(m)[Missing] == 0 {
+			continue
+		}
 		for _, a := range s.Assumptions {
 			if s.Result(m, a) != Missing {
 				continue

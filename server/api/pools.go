@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,7 +80,30 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if err != nil {
 		return nil, err
 	}
-	return proofs(snapshot, req.Pool, poolview.WithoutSession(s.Agents.Connected()))
+	absent := poolview.WithoutSession(s.Agents.Connected())
+	if req.Machine != "" {
+		return machineProofs(snapshot, req.Pool, req.Machine, absent)
+	}
+	return proofs(snapshot, req.Pool, absent)
+}
+
+// machineProofs returns the proofs about one machine of a pool, with the machines of that pool that they name.
+func machineProofs(snapshot *state.Snapshot, pool, id string, absent func(*provisionrv1.Machine) string) (*provisionrv1.ListProofsResponse, error) {
+	if m := snapshot.Machine(id); m == nil || m.GetSpec().GetPool() != pool {
+		return nil, errs.New(errs.NotFound, "pool %s has no machine with the ID %q", pool, id)
+	}
+	resp := &provisionrv1.ListProofsResponse{Proofs: poolview.Proofs(snapshot, id, absent), Version: snapshot.Version()}
+	ids := []string{id}
+	for _, proof := range resp.Proofs {
+		ids = append(ids, proof.GetObserver())
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if m := snapshot.Machine(id); m.GetSpec().GetPool() == pool {
+			resp.Machines = append(resp.Machines, snapshot.WithHold(m))
+		}
+	}
+	return resp, nil
 }
 
 // proofs returns the proofs about a pool's machines. For absent, see [poolview.Proofs].

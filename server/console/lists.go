@@ -24,8 +24,12 @@ type paged[T any] struct {
 
 // paginate cuts a list by a page number in the query. A number out of range gives the nearest page, since live lists shrink.
 func paginate[T any](u *url.URL, parameter string, all []T) paged[T] {
+	return paginateBy(pageSize, u, parameter, all)
+}
+
+func paginateBy[T any](size int, u *url.URL, parameter string, all []T) paged[T] {
 	query := u.Query()
-	pages := (len(all) + pageSize - 1) / pageSize
+	pages := (len(all) + size - 1) / size
 	n, _ := strconv.Atoi(query.Get(parameter))
 	n = max(1, min(n, pages))
 	urlOf := func(n int) string {
@@ -35,7 +39,7 @@ func paginate[T any](u *url.URL, parameter string, all []T) paged[T] {
 		query.Set(parameter, strconv.Itoa(n))
 		return "?" + query.Encode()
 	}
-	from, to := (n-1)*pageSize, min(n*pageSize, len(all))
+	from, to := (n-1)*size, min(n*size, len(all))
 	return paged[T]{Rows: all[from:to], First: from + 1, Last: to, Total: len(all), Previous: urlOf(n - 1), Next: urlOf(n + 1)}
 }
 
@@ -76,9 +80,13 @@ func namesOf[T object](objects []T) []string {
 }
 
 func sortedBySlot(machines []*provisionrv1.Machine) []*provisionrv1.Machine {
-	return slices.SortedStableFunc(slices.Values(machines), compareSlots)
+	return slices.SortedFunc(slices.Values(machines), compareSlots)
 }
 
 func compareSlots(a, b *provisionrv1.Machine) int {
-	return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()))
+	x, y := a.GetSpec(), b.GetSpec()
+	if order := cmp.Or(strings.Compare(x.GetPool(), y.GetPool()), cmp.Compare(x.GetIndex(), y.GetIndex())); order != 0 {
+		return order
+	}
+	return strings.Compare(nameOf(a), nameOf(b))
 }

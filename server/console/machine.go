@@ -74,7 +74,7 @@ type task struct {
 
 func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
 	why, errWhy := r.machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
-	proofs, errProofs := r.evidenceOf(ctx, m)
+	proofs, errProofs := r.evidenceOf(ctx, m, nameOf(m))
 	events, errEvents := r.listEvents(ctx, m.GetSpec().GetPool(), nameOf(m))
 	tasks, errTasks := r.tasksOf(ctx, m)
 	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())

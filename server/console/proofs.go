@@ -8,6 +8,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// maxResults bounds the cells on one page of the matrix, so a wide one has fewer rows.
+const maxResults = 1200
+
 type matrixView struct {
 	Assumptions []string
 	Totals      findings.Totals
@@ -20,18 +23,23 @@ type matrixView struct {
 type matrixRow struct {
 	*provisionrv1.Machine
 	// Results has one entry for each assumption.
-	Results []findings.Result
+	Results []resultCell
 	// Objection is set if something speaks against the machine although its results hold.
 	Objection *provisionrv1.Failure
+	fails     bool
 }
 
-func (r *request) sheetOf(ctx context.Context, pool *provisionrv1.Pool) (findings.Sheet, error) {
-	list, err := r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: nameOf(pool), Consistency: local})
+// A resultCell is put together here, because that takes a template several times as long.
+type resultCell struct{ Class, URL, Title string }
+
+// sheetOf returns the proofs about the machine with an ID or, if that is empty, about the whole pool.
+func (r *request) sheetOf(ctx context.Context, pool *provisionrv1.Pool, machine string) (findings.Sheet, error) {
+	list, err := r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: nameOf(pool), Machine: machine, Consistency: local})
 	return findings.NewSheet(pool, list), err
 }
 
 func poolProofs(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
-	sheet, err := r.sheetOf(ctx, pool)
+	sheet, err := r.sheetOf(ctx, pool, "")
 	p.view, p.Data, p.Command = "matrix", newMatrix(r.URL, sheet), command("verify", nameOf(pool))
 	return err
 }
@@ -41,18 +49,22 @@ func newMatrix(u *url.URL, sheet findings.Sheet) matrixView {
 	var rows []matrixRow
 	for _, m := range sheet.Machines {
 		row := matrixRow{Machine: m}
-		for _, assumption := range sheet.Assumptions {
-			row.Results = append(row.Results, sheet.Result(m, assumption))
-		}
-		if sheet.Totals(m).Hold() {
+		if row.fails = !sheet.Totals(m).Hold(); !row.fails {
 			row.Objection = sheet.Objection(m)
 		}
 		rows = append(rows, row)
 	}
-	rows = firstIf(rows, func(row matrixRow) bool { return row.Objection != nil || !sheet.Totals(row.Machine).Hold() })
+	rows = firstIf(rows, func(row matrixRow) bool { return row.fails || row.Objection != nil })
+	shown := paginateBy(min(pageSize, max(1, maxResults/max(1, len(sheet.Assumptions)))), u, "page", rows)
+	for i, row := range shown.Rows {
+		for _, assumption := range sheet.Assumptions {
+			result, evidence := sheet.Result(row.Machine, assumption).String(), "/machines/"+nameOf(row)+"/proofs#proof-"+url.PathEscape(assumption)
+			shown.Rows[i].Results = append(shown.Rows[i].Results, resultCell{tone(result) + " " + result, evidence, assumption + ": " + result})
+		}
+	}
 	return matrixView{
 		Assumptions: sheet.Assumptions, Totals: sheet.Totals(sheet.Machines...), Objection: sheet.PoolObjection(),
-		Gaps: head(sheet.Gaps(), pageSize), Machines: paginate(u, "page", rows),
+		Gaps: head(sheet.Gaps(), pageSize), Machines: shown,
 	}
 }
 
@@ -72,8 +84,9 @@ type observation struct {
 
 func (e evidence) failed() bool { return e.Result == findings.Failed }
 
-// evidenceOf returns the proofs about a machine, failures first.
-func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine) ([]evidence, error) {
+// evidenceOf returns the proofs about a machine, failures first. If only is the machine's ID, it spares reading the whole pool, and
+// leaves out the assumptions of which it has no proof yet.
+func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine, only string) ([]evidence, error) {
 	if findings.Leaves(m) {
 		return nil, nil // Its pool may be gone too.
 	}
@@ -81,7 +94,7 @@ func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine) ([]ev
 	if err != nil {
 		return nil, err
 	}
-	sheet, err := r.sheetOf(ctx, pool)
+	sheet, err := r.sheetOf(ctx, pool, only)
 	var all []evidence
 	for _, assumption := range sheet.Assumptions {
 		e := evidence{Assumption: assumption, Result: sheet.Result(m, assumption)}
@@ -99,6 +112,6 @@ func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine) ([]ev
 
 func machineProofs(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) (err error) {
 	p.view, p.Command = "proofs", command("describe machine", m.GetSpec().GetSlot())
-	p.Data, err = r.evidenceOf(ctx, m)
+	p.Data, err = r.evidenceOf(ctx, m, "")
 	return err
 }

@@ -137,8 +137,10 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 	}
 	v := r.describeRollout(pool, status, p)
 	// Someone who watches this page must not take the success of a rollback for that of their change.
-	if v.Previous, err = r.endingOf(ctx, nameOf(pool), status.GetGeneration()-1); err != nil {
-		return err
+	if previous := status.GetGeneration() - 1; previous != status.GetProven() {
+		if v.Previous, err = r.endingOf(ctx, nameOf(pool), previous); err != nil {
+			return err
+		}
 	}
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	var rows []rolloutRow

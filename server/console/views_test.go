@@ -97,7 +97,7 @@ func TestMatrixShowsTheWorstObservationFirst(t *testing.T) {
 		},
 	}))
 	equal(t, namesOf(v.Machines.Rows), "[b a]")
-	equal(t, v.Machines.Rows[0].Results, "[failed]")
+	equal(t, v.Machines.Rows[0].Results, "[{bad failed /machines/b/proofs#proof-ssh ssh: failed}]")
 }
 
 func TestWarningsNeedAPersonButHideNothing(t *testing.T) {

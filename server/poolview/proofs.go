@@ -43,25 +43,44 @@ func Warning(proof *provisionrv1.Proof) bool {
 // Proofs returns the proofs about a machine as they stand now. Those of an observer that cannot repeat them are missing, unless
 // another observer proves the same. absent returns why an observer cannot, or ""; one that is recorded as silent never can.
 func Proofs(s *state.Snapshot, machineID string, absent func(observer *provisionrv1.Machine) string) []*provisionrv1.Proof {
-	var all []*provisionrv1.Proof
+	all := slices.Collect(s.Proofs(machineID))
+	// Many proofs share few observers. An entry is nil if the observer can repeat its proofs.
+	gaps := map[string]*provisionrv1.MissingProof{}
+	anyMissing := false
+	for i, proof := range all {
+		gap, known := gaps[proof.GetObserver()]
+		if !known {
+			gap = gapOf(s.Machine(proof.GetObserver()), absent)
+			gaps[proof.GetObserver()] = gap
+		}
+		if gap != nil {
+			all[i], anyMissing = state.ShallowCopy(proof), true
+			all[i].Missing = &provisionrv1.MissingProof{Reason: gap.Reason, Observed: cmp.Or(gap.Observed, proof.GetAt()), Last: proof.GetState()}
+			all[i].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
+		}
+	}
+	if !anyMissing {
+		return all
+	}
 	current := map[string]bool{}
-	for proof := range s.Proofs(machineID) {
-		observer := s.Machine(proof.GetObserver())
-		why := absent(observer)
-		if why == "" && observer.GetStatus().GetPhase() == unreachable {
-			why = NotConnected(observer)
-		}
-		if why == "" {
+	for _, proof := range all {
+		if proof.GetMissing() == nil {
 			current[proof.GetAssumption()] = true
-		} else {
-			proof = state.ShallowCopy(proof)
-			observed := cmp.Or(observer.GetStatus().GetAgent().GetReported(), proof.GetAt())
-			proof.Missing = &provisionrv1.MissingProof{Reason: why, Observed: observed, Last: proof.GetState()}
-			proof.State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
 		}
-		all = append(all, proof)
 	}
 	return slices.DeleteFunc(all, func(p *provisionrv1.Proof) bool { return p.GetMissing() != nil && current[p.GetAssumption()] })
+}
+
+// gapOf returns why an observer cannot repeat its proofs and when it last reported, or nil if it can.
+func gapOf(observer *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.MissingProof {
+	why := absent(observer)
+	if why == "" && observer.GetStatus().GetPhase() == unreachable {
+		why = NotConnected(observer)
+	}
+	if why == "" {
+		return nil
+	}
+	return &provisionrv1.MissingProof{Reason: why, Observed: observer.GetStatus().GetAgent().GetReported()}
 }
 
 // WithoutSession returns the absent of [Proofs] for the agents that are connected. While that list is not complete, none is absent.
