@@ -327,7 +327,8 @@ bench-workflow: ## Measure starting a workflow run with a full history, and what
 	@go test -run CostOfOutput -bench Start -benchtime 2000x ./server/workflow
 
 .PHONY: bench-console
-bench-console: test-prerequisites build ## Measure the console with a pool of 1,000 machines (root)
+bench-console: test-prerequisites build ## Measure the console's pages with 1,000 and 10,000 machines, then in a browser (root)
+	@go test -run '^$$' -bench Console -benchtime 11x ./server/api
 	$(call console,bench)
 
 ##@ Clean up

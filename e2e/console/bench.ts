@@ -13,7 +13,8 @@ test("1,000 machines", async ({ admin: page, context, request }) => {
   applySimulatedPool("big", 1000);
   await rolledOut("big");
 
-  for (const [name, path] of Object.entries({ overview: "/", proofs: "/pools/big/proofs", pool: "/pools/big" })) {
+  const paths = { overview: "/", pools: "/pools", machines: "/machines", proofs: "/pools/big/proofs", pool: "/pools/big" };
+  for (const [name, path] of Object.entries(paths)) {
     const loads: PerformanceNavigationTiming[] = [];
     for (let i = 0; i < 11; i++) {
       await page.goto(path);

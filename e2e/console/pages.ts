@@ -33,6 +33,8 @@ export const pages: Record<string, Question> = {
   "/events": { question: "What just happened?", clicks: ["Events"], answer: /Token \S+ was created/ },
   "/names": { question: "Do a name and its address agree?", clicks: ["Names"], answer: /10\.214\.\d+\.\d+\s+zk-1\.provisionr\.internal\s+ok/ },
   "/network": { question: "Who may reach this port?", clicks: ["Network"], answer: /5432\/tcp\s*postgres/ },
+  "/providers": { question: "Does each provider answer, and what runs there?", clicks: ["Providers"], answer: /local\s+ok.*1 degraded.*zk\s*2/s },
+  "/secrets": { question: "What uses this secret?", clicks: ["Secrets"], answer: /db-password\s+1\s.*pool db/s },
   "/cluster": { question: "Can we lose a server?", clicks: ["Cluster"], answer: /Can lose\s+0 servers.*iB free/s },
   "/ledger": { question: "Do we pay for instances that we do not know?", clicks: ["Cloud ledger"], answer: /local\s+2 matched/ },
   "/audit": { question: "Who did that?", clicks: ["Audit"], answer: /admin\s+(created token|signed in|applied|read|ran)/ },

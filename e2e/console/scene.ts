@@ -15,7 +15,8 @@ test("build the scene", async () => {
   applySimulator();
   const web = (release: string) => ({ files: [{ path: "/etc/release", content: release }], firewall: open("https", "443", "any"), rollout: { pause: true } });
   applySimulatedPool("web", 6, web("2.4.0"));
-  applySimulatedPool("db", 3, { firewall: open("postgres", "5432", "pool:web") });
+  cli(["secret", "set", "db-password", "-"], "correct horse");
+  applySimulatedPool("db", 3, { files: [{ path: "/etc/password", secret: "db-password" }], firewall: open("postgres", "5432", "pool:web") });
   apply("Vpn", "office", { cidr: "10.119.0.0/24" });
   cli(["vpn", "add-peer", "laptop", "--vpn", "office"]);
   apply("User", "ann", { role: "operator", oidc: { emails: ["ann@example.com"], groups: [markup] } });

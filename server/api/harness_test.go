@@ -37,7 +37,7 @@ import (
 
 // cluster is one server's API over a real state and FSM, with a log that commits at once.
 type cluster struct {
-	t     *testing.T
+	t     testing.TB
 	store *state.Store
 	fsm   *fsm.FSM
 	log   lockedBuffer
@@ -147,7 +147,7 @@ func (f *fakeAgents) Exec(ctx context.Context, _, slot string, _ *provisionrv1.E
 }
 func (f *fakeAgents) Verify(ctx context.Context, id string) error { return f.verify(ctx, id) }
 
-func newCluster(t *testing.T) *cluster {
+func newCluster(t testing.TB, options ...func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, store: state.New(), seed: anySeed}
 	logger := slog.New(slog.NewTextHandler(&c.log, nil))
@@ -178,7 +178,7 @@ func newCluster(t *testing.T) *cluster {
 		Changed: func() <-chan struct{} { return c.store.Watch(state.TableUsers, state.TableRevocations) },
 	})
 	c.ok(err)
-	api, err := New(Config{
+	settings := Config{
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
 		ZoneKeys:  fakeZoneKeys{},
 		Logs:      runlog.New(runlog.Config{State: c.store}),
@@ -186,7 +186,11 @@ func newCluster(t *testing.T) *cluster {
 		Future: c.future, Preview: preview, AgentProgram: agentProgram,
 		Fault:   func() error { return c.fault },
 		Version: "v0", Logger: logger,
-	})
+	}
+	for _, option := range options {
+		option(&settings)
+	}
+	api, err := New(settings)
 	c.ok(err)
 	config, err := pki.ServerTLS(pki.ServerConfig{
 		Certificate: identity.Certificate, Roots: c.authority.Roots, Cluster: c.id, Optional: true, Protocols: Protocols(),

@@ -56,6 +56,7 @@ type console struct {
 	manifests provisionrv1.ManifestServiceClient
 	pools     provisionrv1.PoolServiceClient
 	rollouts  provisionrv1.RolloutServiceClient
+	secrets   provisionrv1.SecretServiceClient
 	vpns      provisionrv1.VpnServiceClient
 	workflows provisionrv1.WorkflowServiceClient
 }
@@ -80,6 +81,7 @@ func New(config Config) (http.Handler, error) {
 		manifests: provisionrv1.NewManifestServiceClient(config.API),
 		pools:     provisionrv1.NewPoolServiceClient(config.API),
 		rollouts:  provisionrv1.NewRolloutServiceClient(config.API),
+		secrets:   provisionrv1.NewSecretServiceClient(config.API),
 		vpns:      provisionrv1.NewVpnServiceClient(config.API),
 		workflows: provisionrv1.NewWorkflowServiceClient(config.API),
 	}

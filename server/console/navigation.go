@@ -21,8 +21,10 @@ func (r *request) navigation() navigation {
 	section := func(text, url, method string) []link { return r.offer(method, "", link{Text: text, URL: url}) }
 	groups := []sectionGroup{
 		{"Infrastructure", slices.Concat(
+			section("Providers", "/providers", provisionrv1.InfraService_ListProviders_FullMethodName),
 			section("Network", "/network", provisionrv1.VpnService_ListVpns_FullMethodName),
 			section("Names", "/names", provisionrv1.InfraService_ListRecords_FullMethodName),
+			section("Secrets", "/secrets", provisionrv1.SecretService_ListSecrets_FullMethodName),
 			section("Cloud ledger", "/ledger", provisionrv1.InfraService_AuditProvider_FullMethodName),
 		)},
 		{"Administration", slices.Concat(

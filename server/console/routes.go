@@ -34,6 +34,8 @@ func pages() map[string]handler {
 		"/events":                    eventsPage,
 		"/names":                     namesPage,
 		"/network":                   networkPage,
+		"/secrets":                   secretsPage,
+		"/providers":                 providersPage,
 		"/cluster":                   clusterPage,
 		"/ledger":                    ledgerPage,
 		"/audit":                     auditPage,

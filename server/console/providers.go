@@ -1,0 +1,99 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+type providerCard struct {
+	*provisionrv1.Provider
+	Type, Region, Owner, Health string
+	// WrongAccount is set while the servers' credentials reach another account.
+	WrongAccount string
+	// Blocked is the first machine that waits to be launched for a known reason.
+	Blocked     *provisionrv1.Machine
+	Networks    []*provisionrv1.Network
+	Pools       []poolShare
+	Phases      []phaseShare
+	MachinesURL string
+	Actions     []link
+}
+
+type poolShare struct {
+	Pool     string
+	Machines uint32
+}
+
+// providersPage shows what the cluster has recorded about each provider, and asks none of them. Those in trouble come first.
+func providersPage(ctx context.Context, r *request) (*page, error) {
+	providers, errProviders := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	networks, errNetworks := r.infra.ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	machines, errMachines := r.listMachines(ctx, "")
+	machinesAt := map[string][]*provisionrv1.Machine{}
+	for _, m := range machines {
+		machinesAt[m.GetSpec().GetProvider()] = append(machinesAt[m.GetSpec().GetProvider()], m)
+	}
+	sharesAt := poolShares(pools.GetPools())
+	recorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= state.LevelOutages
+	var cards []providerCard
+	for _, p := range providers.GetProviders() {
+		name := nameOf(p)
+		card := providerCard{
+			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p), WrongAccount: state.AccountFault(p),
+			Networks: filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
+			Pools:    sharesAt[name], Phases: phaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
+			Actions: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
+		}
+		if i := slices.IndexFunc(machinesAt[name], launchIsBlocked); i >= 0 {
+			card.Blocked = machinesAt[name][i]
+		}
+		card.Health = card.health(recorded)
+		cards = append(cards, card)
+	}
+	slices.SortStableFunc(cards, func(a, b providerCard) int { return worstFirst(a.Health, b.Health) })
+	return &page{
+		view: "providers", Title: "Providers", Subtitle: "Where machines run, as the leader last found it",
+		Command: command("get providers"), Refresh: periodically(), Data: paginate(r.URL, "page", cards),
+	}, cmp.Or(errProviders, errNetworks, errPools, errMachines)
+}
+
+// health takes whether a leader would have recorded an outage.
+func (c providerCard) health(recorded bool) string {
+	switch {
+	case c.WrongAccount != "":
+		return "failing"
+	case c.GetOutage() != nil && c.GetOutage().GetEnded() == nil:
+		return "unreachable"
+	case c.Blocked != nil:
+		return "blocked"
+	case !recorded:
+		return "unknown"
+	}
+	return "ok"
+}
+
+func launchIsBlocked(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && m.GetStatus().GetFailure() != nil
+}
+
+// poolShares returns, for each provider, the pools that have or may get machines there.
+func poolShares(pools []*provisionrv1.Pool) map[string][]poolShare {
+	shares := map[string][]poolShare{}
+	for _, pool := range pools {
+		machines := map[string]uint32{}
+		for _, place := range pool.GetStatus().GetPlaces() {
+			machines[place.GetProvider()] += place.GetMachines()
+		}
+		for provider, n := range machines {
+			shares[provider] = append(shares[provider], poolShare{nameOf(pool), n})
+		}
+	}
+	return shares
+}

@@ -1,0 +1,27 @@
+package console
+
+import (
+	"context"
+	"slices"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+type secretsView struct {
+	Query   string
+	Secrets paged[*provisionrv1.SecretInfo]
+}
+
+// secretsPage lists secrets and what uses them. Those of which an earlier value is still in use come first.
+func secretsPage(ctx context.Context, r *request) (*page, error) {
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	query := r.FormValue("q")
+	secrets := filter(list.GetSecrets(), func(s *provisionrv1.SecretInfo) bool {
+		return matches(query, nameOf(s)) || matches(query, slices.Concat(s.GetPools(), s.GetWorkflows(), s.GetZones())...)
+	})
+	secrets = firstIf(secrets, func(s *provisionrv1.SecretInfo) bool { return len(s.GetEarlier()) > 0 })
+	return &page{
+		view: "secrets", Title: "Secrets", Subtitle: "What manifests refer to by name. Values are never shown",
+		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, paginate(r.URL, "page", secrets)},
+	}, err
+}
