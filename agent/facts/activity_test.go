@@ -39,15 +39,19 @@ func TestActivityCountsOnlyTheMachine(t *testing.T) {
 			files{cgroup + "cpu.stat": "usage_usec 100000\n"}, "0.5 of 2 CPUs, 1000 of 4096 bytes, up 60 s",
 		},
 		"container without controllers": {
-			files{cgroup + "cgroup.type": "domain\n", cgroup + "cpu.stat": "usage_usec 0\n", "proc/1/status": "RssAnon: 1 kB\n", "proc/7/status": "RssAnon: 2 kB\n"},
+			files{
+				cgroup + "cgroup.type": "domain\n", cgroup + "cpu.stat": "usage_usec 0\n",
+				"proc/1/status": "RssAnon: 1 kB\n", "proc/7/status": "RssAnon: 2 kB\n",
+			},
 			files{"proc/stat": "cpu  900 0 900 0 0 0 0 0\n"}, "0 of 4 CPUs, 3072 of 8192 bytes, up 60 s",
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := &host.Host{Root: t.TempDir()}
 			all := files{
-				"proc/meminfo": "MemTotal: 8 kB\nMemAvailable: 2 kB\n", "proc/stat": "cpu  100 0 100 0 0 0 0 0\n", "sys/devices/system/cpu/online": "0-3\n",
-				"proc/uptime": "1060.50 1.00\n", "proc/1/stat": "1 (a b) S 0 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 100000 1 1\n",
+				"proc/meminfo": "MemTotal: 8 kB\nMemAvailable: 2 kB\n", "proc/stat": "cpu  100 0 100 0 0 0 0 0\n",
+				"sys/devices/system/cpu/online": "0-3\n",
+				"proc/uptime":                   "1060.50 1.00\n", "proc/1/stat": "1 (a b) S 0 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 100000 1 1\n",
 			}
 			maps.Copy(all, c.before)
 			all.write(t, h.Root)
@@ -55,7 +59,8 @@ func TestActivityCountsOnlyTheMachine(t *testing.T) {
 			var a Activity
 			for _, wait := range []time.Duration{firstWindow, 0} {
 				start, m := time.Now(), a.Measure(t.Context(), h, nil)
-				got := fmt.Sprintf("%g of %d CPUs, %d of %d bytes, up %d s", m.GetCpuBusy(), m.Cpus, m.MemoryBytes-m.MemoryAvailableBytes, m.MemoryBytes, m.UptimeSeconds)
+				got := fmt.Sprintf("%g of %d CPUs, %d of %d bytes, up %d s",
+					m.GetCpuBusy(), m.Cpus, m.MemoryBytes-m.MemoryAvailableBytes, m.MemoryBytes, m.UptimeSeconds)
 				if got != c.want || time.Since(start) != wait {
 					t.Errorf("%s: got %s after %s, want %s after %s", name, got, time.Since(start), c.want, wait)
 				}

@@ -1,7 +1,7 @@
 import { expect, type Page } from "@playwright/test";
 import axe from "axe-core";
 import { readFileSync } from "node:fs";
-import { desktop, follow, newToken, phone, press, shows, test } from "./harness";
+import { cli, desktop, follow, newToken, phone, press, shows, test } from "./harness";
 import { forms, pages } from "./pages";
 
 /** Checks the page in the light theme on a desktop, and what differs in the dark theme on a phone. */
@@ -54,6 +54,13 @@ test("a failure in the matrix leads to its evidence", async ({ admin: page }) =>
   await page.goto("/pools/zk/proofs");
   await follow(page, "check.serving: failed");
   await expect(page.locator(":target")).toContainText("not in the quorum");
+});
+
+test("a pool's manifest is copied as the CLI prints it", async ({ admin: page, context }) => {
+  await context.grantPermissions(["clipboard-read", "clipboard-write"]);
+  await page.goto("/pools/zk/manifest");
+  await page.locator("#content [data-copy]").click();
+  await expect.poll(() => page.evaluate(() => navigator.clipboard.readText())).toBe(cli(["get", "pool", "zk", "-o", "manifest"]));
 });
 
 test("search by keyboard, copy a command, and choose a theme and exact times", async ({ admin: page, context }) => {

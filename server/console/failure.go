@@ -15,14 +15,16 @@ type failureView struct {
 	*provisionrv1.SlotFailure
 	// Logs is empty if the failure names no unit, or the caller may not read logs.
 	Logs string
+	// Command is the failure's, unless the page has a link that does the same.
+	Command string
 }
 
-// Command returns the failure's command, unless the link does the same.
-func (v failureView) Command() string {
-	if c := v.GetFailure().GetCommand(); v.Logs == "" || !runs(c, "logs") {
-		return c
+// beside drops the command if one of the links carries it out. It accepts nil.
+func (v *failureView) beside(links ...[]link) *failureView {
+	if v != nil && hasButton(v.Command, links) {
+		v.Command = ""
 	}
-	return ""
+	return v
 }
 
 // describeFailure returns nil for nil. The machine is a slot or an ID.
@@ -30,7 +32,12 @@ func (r *request) describeFailure(pool, machine string, f *provisionrv1.SlotFail
 	if f.GetFailure() == nil {
 		return nil
 	}
-	return &failureView{f, r.logsOf(pool, machine, unitOf(f.GetFailure()))}
+	v := &failureView{f, r.logsOf(pool, machine, unitOf(f.GetFailure())), f.GetFailure().GetCommand()}
+	// Every failure is shown on its machine's page, or with a link to it.
+	if runs(v.Command, "why") || v.Logs != "" && runs(v.Command, "logs") {
+		v.Command = ""
+	}
+	return v
 }
 
 // failureOn describes a failure on the page of its machine, which need not be named.
@@ -80,14 +87,17 @@ func unitOf(f *provisionrv1.Failure) string {
 
 // withoutButtons returns the remedies that none of a page's links carries out.
 func withoutButtons(remedies []*provisionrv1.Remedy, links ...[]link) []*provisionrv1.Remedy {
+	return filter(remedies, func(remedy *provisionrv1.Remedy) bool { return !hasButton(remedy.GetCommand(), links) })
+}
+
+func hasButton(command string, links [][]link) bool {
 	verbs := map[string]string{
-		"Pause": "rollout pause", "Resume": "rollout resume", "Undo": "rollout undo", "Edit": "apply -f FILE", "Machines": "describe machine",
-		"Replace": "machine replace", "Release": "machine release", "Logs": "logs", "Console": "console",
+		"Pause": "rollout pause", "Resume": "rollout resume", "Undo": "rollout undo", "Rollout": "rollout status", "Edit": "apply -f FILE",
+		"Machines": "describe machine", "Reboot": "machine reboot", "Replace": "machine replace", "Release": "machine release",
+		"Logs": "logs", "Console": "console",
 	}
-	return filter(remedies, func(remedy *provisionrv1.Remedy) bool {
-		c := remedy.GetCommand()
-		return strings.HasSuffix(c, " --all") || !slices.ContainsFunc(slices.Concat(links...), func(l link) bool { return runs(c, verbs[l.Text]) })
-	})
+	return !strings.HasSuffix(command, " --all") &&
+		slices.ContainsFunc(slices.Concat(links...), func(l link) bool { return runs(command, verbs[l.Text]) })
 }
 
 // runs reports whether a command of the CLI begins with a verb.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -78,19 +77,21 @@ func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	events, errEvents := r.listEvents(ctx, m.GetSpec().GetPool(), nameOf(m))
 	tasks, errTasks := r.tasksOf(ctx, m)
 	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())
-	leadsThePage := func(o observation) bool { return findings.Alike(o.GetFailure(), m.GetStatus().GetFailure()) }
+	leading := append([]*provisionrv1.Failure{m.GetStatus().GetFailure()}, m.GetStatus().GetWarnings()...)
+	leadsThePage := func(o observation) bool {
+		return slices.ContainsFunc(leading, func(f *provisionrv1.Failure) bool { return findings.Alike(o.GetFailure(), f) })
+	}
 	failures := filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
 	v := machineView{
-		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()), Remedies: withoutButtons(why.GetRemedies(), p.Actions, p.Tabs),
-		Usage: r.usageOf(ctx, m), Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks,
+		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()).beside(p.Actions, p.Tabs),
+		Remedies: withoutButtons(why.GetRemedies(), p.Actions, p.Tabs),
+		Usage:    r.usageOf(ctx, m), Failures: failures, Boot: bootTimeline(events, time.Now()), Tasks: tasks,
 	}
 	for _, warning := range m.GetStatus().GetWarnings() {
-		v.Warnings = append(v.Warnings, r.failureOn(m, warning))
+		v.Warnings = append(v.Warnings, r.failureOn(m, warning).beside(p.Actions, p.Tabs))
 	}
 	// The failure's evidence is folded beneath its cause.
-	v.History = filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool {
-		return !slices.Contains(m.GetStatus().GetFailure().GetEvidence(), strings.TrimSpace(s.GetText()))
-	})
+	v.History = filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool { return s.GetStage() != "failure" })
 	p.Data = v
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
 }

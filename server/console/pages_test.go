@@ -26,7 +26,8 @@ type restricted struct {
 
 func restrict(t *testing.T, f *fixture, pool string) {
 	var err error
-	if f.Handler, err = New(Config{API: restricted{f, pool}, Door: restricted{f, pool}, Sessions: f, Logger: slog.New(slog.DiscardHandler)}); err != nil {
+	r := restricted{f, pool}
+	if f.Handler, err = New(Config{API: r, Door: r, Sessions: f, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -85,7 +86,8 @@ func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		restrict(t, f, "web")
-		for phase, want := range map[provisionrv1.Phase]time.Duration{provisionrv1.Phase_PHASE_READY: usageTimeout, provisionrv1.Phase_PHASE_UNREACHABLE: 0} {
+		waits := map[provisionrv1.Phase]time.Duration{provisionrv1.Phase_PHASE_READY: usageTimeout, provisionrv1.Phase_PHASE_UNREACHABLE: 0}
+		for phase, want := range waits {
 			f.answer = func(_, resp any) error {
 				if m, ok := resp.(*provisionrv1.Machine); ok {
 					m.Status.Phase = phase
@@ -100,7 +102,9 @@ func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
 }
 
 func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
-	failure := &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "db.service is down", Evidence: []string{"a"}, Command: "provisionr logs web-1 nginx"}
+	failure := &provisionrv1.Failure{
+		Subject: "service/nginx.service", Cause: "db.service is down", Evidence: []string{"a"}, Command: "provisionr logs web-1 nginx",
+	}
 	f := newFixture(t)
 	f.answer = func(_, resp any) error {
 		switch resp := resp.(type) {
@@ -120,7 +124,8 @@ func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
 		restrict(t, f, pool)
 		for _, path := range []string{"/", "/pools/web/rollout", "/machines/web-1"} {
 			body := f.send("GET", path).Body.String()
-			if strings.Contains(body, `href="/machines/web-1/logs?unit=nginx.service">Logs`) != allowed || strings.Contains(body, failure.Command) == allowed {
+			if strings.Contains(body, `href="/machines/web-1/logs?unit=nginx.service">Logs`) != allowed ||
+				strings.Contains(body, failure.Command) == allowed {
 				t.Errorf("%s for an operator of %s: want either the link (%t) or the command", path, pool, allowed)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/origin"
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -41,12 +42,13 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 		}
 		aspects = append(aspects, aspect{name, items})
 	}
+	mayRead := r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool))
 	var services, labels []link
 	for _, service := range s.GetServices() {
 		item := link{Text: service.GetName()}
 		if service.GetState() == "stopped" {
 			item.Text += " (stopped)"
-		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool)) {
+		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && mayRead {
 			item.URL = base + logsPath(unit)
 		}
 		services = append(services, item)
@@ -57,7 +59,8 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 	}
 	image := s.GetImage()
 	add("System", "unknown", unlinked(strings.TrimSpace(s.GetOs().GetDistribution()+" "+s.GetOs().GetRelease()),
-		cmp.Or(image.GetId(), image.GetName(), image.GetFamily()), text.Count(len(s.GetPackages()), "package"), text.Count(len(s.GetFiles()), "file")))
+		cmp.Or(image.GetId(), image.GetName(), image.GetFamily()),
+		countIfAny(len(s.GetPackages()), "package"), countIfAny(len(s.GetFiles()), "file")))
 	add("Hardware", "the provider's default", unlinked(hardwareOf(s)...))
 	add("Provider", "", unlinked(placesOf(s)...))
 	add("Services", "none", services)
@@ -76,12 +79,16 @@ func unlinked(texts ...string) (items []link) {
 	return items
 }
 
+func countIfAny(n int, noun string) string {
+	if n == 0 {
+		return ""
+	}
+	return text.Count(n, noun)
+}
+
 func hardwareOf(s *provisionrv1.PoolSpec) []string {
 	h := s.GetHardware()
-	parts := []string{strings.Join(h.GetTypes(), " or "), h.GetArchitecture()}
-	if n := h.GetCpus(); n > 0 {
-		parts = append(parts, text.Count(int(n), "CPU"))
-	}
+	parts := []string{strings.Join(h.GetTypes(), " or "), h.GetArchitecture(), countIfAny(int(h.GetCpus()), "CPU")}
 	if n := h.GetMemoryMib(); n > 0 {
 		parts = append(parts, findings.Bytes(uint64(n)<<20)+" memory")
 	}
@@ -136,7 +143,7 @@ func manifestOf(pool *provisionrv1.Pool) ([]byte, error) {
 func poolManifest(_ context.Context, _ *request, pool *provisionrv1.Pool, p *page) error {
 	manifest, err := manifestOf(pool)
 	p.view, p.Command = "manifest", command("get pool", nameOf(pool), "-o", "manifest")
-	p.Data = struct{ Pool, Text string }{nameOf(pool), string(manifest)}
+	p.Data = struct{ Pool, Origin, Text string }{nameOf(pool), origin.Of(pool), string(manifest)}
 	return err
 }
 

@@ -94,6 +94,7 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone()), status.GetState() == "halted"),
 		Actions: r.offer(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
 	}
+	v.Failure = v.Failure.beside(v.Actions, p.Tabs)
 	v.Remedies = withoutButtons(status.GetRemedies(), v.Actions, p.Actions, p.Tabs)
 	for _, m := range status.GetMachines() {
 		if m.GetState() == "turn" || m.GetState() == "waiting" {

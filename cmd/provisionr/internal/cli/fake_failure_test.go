@@ -1,6 +1,10 @@
 package cli_test
 
-import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+import (
+	"context"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
 
 // outcomes names the pools whose generation 1 is followed by another before anyone can look, and says what became of it.
 var outcomes = map[string]provisionrv1.OutcomeState{
@@ -46,4 +50,12 @@ func sicken(proofs []*provisionrv1.Proof) {
 			p.State, p.Failure = provisionrv1.ProofState_PROOF_STATE_FAILED, typo("ill-1").Failure
 		}
 	}
+}
+
+func (*fake) GetMachineUsage(context.Context, *provisionrv1.GetMachineRequest) (*provisionrv1.MachineUsage, error) {
+	busy := 0.25
+	return &provisionrv1.MachineUsage{
+		CpuBusy: &busy, Cpus: 2, MemoryBytes: 1 << 30, MemoryAvailableBytes: 768 << 20,
+		Services: []*provisionrv1.ServiceState{{Unit: "zk.service", State: "active"}},
+	}, nil
 }
