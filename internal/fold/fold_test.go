@@ -37,3 +37,28 @@ func TestByPutsExceptionsLast(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestLikeness(t *testing.T) {
+	for _, c := range []struct {
+		a, b  string
+		equal bool
+	}{
+		{"the agent of web-1 is silent since 11:40:02", "the agent of web-20 is silent since 11:41:59", true},
+		{"nginx[311]: cannot bind 10.0.0.1:80 after 1m2.5s", "nginx[9]: cannot bind 10.0.0.20:80 after 900ms", true},
+		{"exit status 1", "exit status 137", false},
+		{"cannot bind 10.0.0.1:80", "cannot bind 10.0.0.1:443", false},
+		{"cannot reach db-1", "cannot reach db-2", false},
+	} {
+		if got := Likeness("web-1", c.a) == Likeness("web-20", c.b); got != c.equal {
+			t.Errorf("%q and %q are alike: %v, want %v", c.a, c.b, got, c.equal)
+		}
+	}
+}
+
+func TestAGroupSaysWhoseWordsItQuotes(t *testing.T) {
+	name, text := func(s string) string { return s }, func(s string) string { return s + " is silent" }
+	g := Alike([]string{"web-2", "web-1"}, name, text, true)[0]
+	if got, want := g.Title()+": "+g.Say(text), "web-[1-2]: web-1 is silent (as on web-1)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -122,7 +123,7 @@ func Waves(s *provisionrv1.StepPlan) (lines []string) {
 		if len(s.GetWaves()) == 1 {
 			label = "machines"
 		}
-		lines = append(lines, label+": "+strings.Join(wave.GetMachines(), ", "))
+		lines = append(lines, label+": "+fold.List(wave.GetMachines()))
 	}
 	return lines
 }

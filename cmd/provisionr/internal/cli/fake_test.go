@@ -210,7 +210,7 @@ func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisio
 }
 
 func (f *fake) resize(p *provisionrv1.Pool) {
-	for i := uint32(1); i <= 10; i++ {
+	for i := uint32(1); i <= max(10, p.Spec.Size); i++ {
 		slot := fmt.Sprintf("%s-%d", p.Metadata.Name, i)
 		if i > p.Spec.Size {
 			delete(f.machines, slot)

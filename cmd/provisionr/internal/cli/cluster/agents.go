@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"time"
 
@@ -23,6 +22,7 @@ func NewAgents(o *session.Options) *cobra.Command {
 
 func newAgentsUpgrade(o *session.Options) *cobra.Command {
 	var timeout time.Duration
+	var full bool
 	cmd := &cobra.Command{
 		Use:   "upgrade SELECTOR",
 		Short: "Upgrade agents to the version that the servers provide",
@@ -35,24 +35,25 @@ back, the upgrade stops, and the exit code is 1.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return runUpgrade(ctx, c, o.Streams, args[0], timeout)
+			return runUpgrade(ctx, c, o.Streams, args[0], timeout, full)
 		}),
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Minute, "how long to wait for each agent to reconnect")
+	render.RegisterFull(cmd, &full)
 	return cmd
 }
 
-func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, selector string, timeout time.Duration) error {
+func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, selector string, timeout time.Duration, full bool) error {
 	stream, err := c.Machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: selector, Timeout: durationpb.New(timeout)})
 	if err != nil {
 		return err
 	}
-	on := render.Colours(s.Out)
-	failed := false
+	report := startUpgradeReport(s.Out, countSelected(ctx, c, selector), full)
+	defer report.finish()
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			if failed {
+			if report.counts["failed"] > 0 {
 				return session.ExitError
 			}
 			return nil
@@ -60,14 +61,6 @@ func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, select
 		if err != nil {
 			return err
 		}
-		switch m.State {
-		case "failed":
-			failed = true
-			fmt.Fprintln(s.Out, render.Red.Paint(fmt.Sprintf("%s: failed: %s", render.Clean(m.Machine), render.Clean(m.Error)), on))
-		case "current":
-			fmt.Fprintf(s.Out, "%s: has it already (%s)\n", render.Clean(m.Machine), render.Clean(m.Version))
-		default:
-			fmt.Fprintln(s.Out, render.Green.Paint(fmt.Sprintf("%s: %s (%s)", render.Clean(m.Machine), render.Clean(m.State), render.Clean(m.Version)), on))
-		}
+		report.add(m)
 	}
 }

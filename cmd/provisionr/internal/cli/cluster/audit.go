@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -23,6 +25,7 @@ func NewAudit(o *session.Options) *cobra.Command {
 
 func newAuditCloud(o *session.Options) *cobra.Command {
 	var f render.Output
+	var full bool
 	cmd := &cobra.Command{
 		Use:   "cloud [PROVIDER...]",
 		Short: "Find orphaned and missing instances and altered firewall groups, and list baked images",
@@ -40,14 +43,15 @@ func newAuditCloud(o *session.Options) *cobra.Command {
 The exit code is 1 if anything is orphaned, missing or altered, or if a provider's listing is incomplete.`,
 		ValidArgsFunction: object.CompleteNames(o, "providers"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return runAudit(ctx, c, o.Streams, f, args)
+			return runAudit(ctx, c, o.Streams, f, full, args)
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
+	render.RegisterFull(cmd, &full)
 	return cmd
 }
 
-func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render.Output, names []string) error {
+func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render.Output, full bool, names []string) error {
 	if len(names) == 0 {
 		r, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
 		if err != nil {
@@ -79,7 +83,11 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 	if len(failed) > 0 && len(v.Items) == 0 && f.Format == "table" {
 		return errors.Join(failed...) // An empty table would claim that there is no instance.
 	}
-	if err := v.Print(s, f); err != nil {
+	if f.Format == "table" && render.Folds(len(v.Items), full) {
+		if err := foldedAudit(v).WriteFolded(s.Out); err != nil {
+			return err
+		}
+	} else if err := v.Print(s, f); err != nil {
 		return err
 	}
 	if len(failed) == 0 && f.Format == "table" && len(v.Items) > 0 {
@@ -95,6 +103,30 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 		return session.ExitError
 	}
 	return nil
+}
+
+// foldedAudit has a row for the machines with one verdict, and one for each entry that only its ID names.
+func foldedAudit(v render.View) *render.Table {
+	entry := func(m proto.Message) *provisionrv1.AuditEntry { return m.(*provisionrv1.AuditEntry) }
+	groups := fold.By(v.Items, func(m proto.Message) string { return entry(m).GetSlot() }, func(m proto.Message) any {
+		if e := entry(m); e.GetSlot() != "" && e.GetVerdict() != "orphan" {
+			return fmt.Sprintln(e.GetPhase(), e.GetState(), e.GetVerdict())
+		}
+		return m
+	})
+	wrong := func(m proto.Message) bool {
+		return slices.Contains([]string{"orphan", "missing", "altered"}, entry(m).GetVerdict())
+	}
+	t := &render.Table{Header: v.Header}
+	for _, g := range fold.Last(groups, wrong) {
+		row := v.Row(g.Items[0])
+		if n := len(g.Items); n > 1 {
+			const machine, slot, instance, address = 0, 1, 3, 5
+			row[machine], row[slot], row[instance], row[address] = fmt.Sprintf("(%d)", n), g.Cell(), "-", "-"
+		}
+		t.Add(row...)
+	}
+	return t
 }
 
 // printImages prints a table of baked images, if there are any.

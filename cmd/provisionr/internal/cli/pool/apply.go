@@ -19,9 +19,17 @@ import (
 // waitFlags bound the wait for pools.
 type waitFlags struct {
 	timeout time.Duration
+	cmd     *cobra.Command
+}
+
+// full reads the command's --full, which the wait shares with the plan.
+func (f *waitFlags) full() bool {
+	full, _ := f.cmd.Flags().GetBool("full")
+	return full
 }
 
 func (f *waitFlags) register(cmd *cobra.Command) {
+	f.cmd = cmd
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "stop waiting after this time; 0 means no limit")
 }
 

@@ -125,9 +125,10 @@ func inDoubt(ctx context.Context, c *session.Client, pool string) ([]string, err
 // followRollback reports that a goal was rolled back, and turns it to the generation that does so.
 func (w *poolWaiter) followRollback(g *goal, outcome *provisionrv1.GenerationOutcome) {
 	ending, f := findings.Ending(g.pool, outcome), outcome.GetFailure()
-	w.display.clear()
-	render.WriteFailures(w.streams.Err, findings.Past(f.GetSlot(), f.GetFailure()))
-	fmt.Fprintf(w.streams.Err, "%s; waiting for the rollback\n", ending)
+	w.display.meter.Aside(func() {
+		render.WriteFailures(w.streams.Err, findings.Past(f.GetSlot(), f.GetFailure()))
+		fmt.Fprintf(w.streams.Err, "%s; waiting for the rollback\n", ending)
+	})
 	if f != nil {
 		// The rollback's progress scrolls the failure away.
 		ending += ": " + render.Clean(findings.Headline(f.GetSlot(), f.GetFailure()))
@@ -196,10 +197,10 @@ func (s *stallDetector) checkStalled(r *provisionrv1.RolloutStatus, now time.Tim
 	return rolloutError(r, fmt.Sprintf("pool %s is not becoming ready; the servers keep retrying", r.GetPool()))
 }
 
-// maxFailures bounds the failures that are printed for one rollout. They mostly have one cause.
+// maxFailures bounds the failures that are printed for the rollout of a few machines. They mostly have one cause.
 const maxFailures = 3
 
-// failuresIn returns the failure that holds a rollout, then those of other machines.
+// failuresIn returns the failure that holds a rollout, then those of other machines. Those of a large pool are folded.
 func failuresIn(r *provisionrv1.RolloutStatus) []*provisionrv1.SlotFailure {
 	var failures []*provisionrv1.SlotFailure
 	if r.GetFailure() != nil {
@@ -210,11 +211,14 @@ func failuresIn(r *provisionrv1.RolloutStatus) []*provisionrv1.SlotFailure {
 		if f == nil && m.GetState() == "failing" {
 			f = &provisionrv1.Failure{Cause: m.GetReason(), Since: m.GetSince()} // Older servers have only words.
 		}
-		if f != nil && m.GetMachine() != r.GetFailure().GetSlot() && len(failures) < maxFailures {
+		if f != nil && m.GetMachine() != r.GetFailure().GetSlot() {
 			failures = append(failures, &provisionrv1.SlotFailure{Slot: m.GetMachine(), Failure: f})
 		}
 	}
-	return failures
+	if len(r.GetMachines()) > fold.Few {
+		return render.FoldFailures(failures, true)
+	}
+	return failures[:min(len(failures), maxFailures)]
 }
 
 // rolloutError builds an error from a rollout's failures and the suggested commands.

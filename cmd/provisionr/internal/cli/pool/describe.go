@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,15 +21,17 @@ import (
 
 // NewDescribe returns the command `describe`.
 func NewDescribe(o *session.Options) *cobra.Command {
+	var full bool
 	pool := &cobra.Command{
 		Use:               "pool NAME",
 		Short:             "Show the details of a pool",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return describePool(ctx, c, o.Streams.Out, args[0])
+			return describePool(ctx, c, o.Streams.Out, args[0], full)
 		}),
 	}
+	render.RegisterFull(pool, &full)
 	machine := &cobra.Command{
 		Use:               "machine NAME",
 		Short:             "Show the details of a machine",
@@ -57,7 +60,7 @@ func writeRecent(d render.Details, list []*provisionrv1.Event) error {
 	return nil
 }
 
-func describePool(ctx context.Context, c *session.Client, w io.Writer, name string) error {
+func describePool(ctx context.Context, c *session.Client, w io.Writer, name string, full bool) error {
 	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
 	if err != nil {
 		return err
@@ -79,7 +82,11 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 		return err
 	}
 	d, s := render.Details{Out: w}, p.GetSpec()
-	render.WriteFailures(w, p.GetStatus().GetFailures()...)
+	failures, folded := p.GetStatus().GetFailures(), render.Folds(scene{machines: machines.Machines}.slots(), full)
+	if folded { // The pool's status has only the first few.
+		failures = render.FoldFailures(slices.Concat(failures, failuresOf(machines.Machines)), true)
+	}
+	render.WriteFailures(w, failures...)
 	d.Field("pool", name)
 	d.Field("state", p.GetStatus().GetState())
 	d.Field("message", p.GetStatus().GetMessage())
@@ -123,12 +130,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	d.Field("assumptions", strings.Join(contents, ", "))
 	if len(machines.Machines) > 0 {
 		d.Title("Machines")
-		v := object.MachineView()
-		t := render.Table{Header: v.Header[:v.Wide]}
-		for _, m := range render.SortedMachines(machines.Machines) {
-			t.Add(v.Row(m)[:v.Wide]...)
-		}
-		if err := t.Write(w, render.Colours(w)); err != nil {
+		if err := writeMachines(w, render.SortedMachines(machines.Machines), folded); err != nil {
 			return err
 		}
 	}
@@ -136,11 +138,23 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	for _, f := range p.GetStatus().GetFailures() {
 		shown = append(shown, f.GetFailure())
 	}
-	writeProofs(d, matrix{findings.NewSheet(p, proofs)}, shown...)
+	writeProofs(d, matrix{findings.NewSheet(p, proofs), folded}, shown...)
 	return writeRecent(d, events.Events)
 }
 
-// proofs prints the results that are not proven, and the totals.
+// failuresOf returns the failures and warnings of machines.
+func failuresOf(machines []*provisionrv1.Machine) (all []*provisionrv1.SlotFailure) {
+	for _, m := range machines {
+		for _, f := range append([]*provisionrv1.Failure{m.GetStatus().GetFailure()}, m.GetStatus().GetWarnings()...) {
+			if f != nil {
+				all = append(all, findings.OnSlot(findings.Name(m), f))
+			}
+		}
+	}
+	return all
+}
+
+// writeProofs prints the results that are not proven, and the totals.
 func writeProofs(d render.Details, m matrix, shown ...*provisionrv1.Failure) {
 	if len(m.Assumptions) > 0 {
 		d.Title("Proofs")
@@ -171,7 +185,7 @@ func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name s
 	writeMachine(d, m)
 	if !findings.Leaves(m) {
 		writeUsage(ctx, c, d, id)
-		own := matrix{findings.NewSheet(pool, proofs)}
+		own := matrix{Sheet: findings.NewSheet(pool, proofs)}
 		own.Machines = []*provisionrv1.Machine{m}
 		writeProofs(d, own, m.GetStatus().GetFailure())
 	}

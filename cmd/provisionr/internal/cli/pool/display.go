@@ -5,159 +5,207 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/proto"
+	"unicode"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
-// display shows a scene as it changes.
-type display interface {
-	update(scene)
-	// note prints a message alongside the scene.
-	note(string)
-	// clear removes what the next update would draw over, so that other output can follow.
-	clear()
-	finish(scene)
-	// pollTimeout is the longest time between two updates.
-	pollTimeout() time.Duration
+// display shows a scene as it changes. In a log, a few machines get a line for each of their steps, and many only the meter's summaries.
+type display struct {
+	out   io.Writer
+	meter *progress.Meter
+	full  bool
+	// folded stays set when a pool shrinks, so that its last machines are not news.
+	folded bool
+
+	status  progress.Status
+	outlook outlook
+	steps   steps
+	// noted is the last note, and told has the shapes of the waits that a folded log has explained.
+	noted string
+	told  map[string]bool
 }
 
-// lineDisplay is the display for logs and pipes. It prints a line when a machine's phase or a ready machine's message changes.
-type lineDisplay struct {
-	out    io.Writer
-	phases map[string]provisionrv1.Phase
-	// messages holds the last message printed for each ready machine.
-	messages map[string]string
-	noted    string
-	waves    waves
+func newDisplay(out io.Writer, full bool) *display {
+	return &display{out: out, meter: progress.Start(out), full: full, told: map[string]bool{}}
 }
 
-func (d *lineDisplay) pollTimeout() time.Duration { return 3 * time.Second }
-
-func (d *lineDisplay) update(now scene) {
-	for _, m := range now.machines {
-		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), render.OwnMessage(m)
-		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && d.messages[id] != message
-		if d.phases[id] == phase && !news {
-			continue
+func (d *display) update(now scene) {
+	d.folded = d.folded || render.Folds(now.slots(), d.full)
+	d.status = d.outlook.status(now)
+	switch {
+	case d.meter.Redraws():
+		d.status.Details = append(liveTable(now, d.folded).Lines(render.Colours(d.out)), liveWaits(now)...)
+		d.meter.Fail(now.failures()...)
+	case d.folded:
+		d.meter.Fail(now.failures()...)
+		d.meter.Print(d.newWaits(now)...)
+	default:
+		if lines := d.steps.newLines(now); len(lines) > 0 {
+			d.noted = ""
+			d.meter.Print(lines...)
 		}
-		if news {
-			if d.messages == nil {
-				d.messages = map[string]string{}
-			}
-			d.messages[id] = message
-		}
-		d.phases[id], d.noted = phase, ""
-		line := fmt.Sprintf("%s %s", findings.Name(m), render.EnumText(phase))
-		if message != "" {
-			line += ": " + render.Clean(message)
-		}
-		fmt.Fprintln(d.out, line)
 	}
-	for _, line := range d.waves.newLines(now) {
-		fmt.Fprintln(d.out, render.Clean(line))
-	}
+	d.meter.Show(d.status)
 }
 
-func (d *lineDisplay) note(text string) {
-	if text != d.noted {
+// note shows a message alongside the scene: on a terminal until the next update, and in a log once.
+func (d *display) note(text string) {
+	text = render.Clean(text)
+	if d.meter.Redraws() {
+		noted := d.status
+		noted.Details, noted.Estimate = append(slices.Clone(noted.Details), text), progress.Estimate{}
+		if noted.Summary == "" {
+			noted = progress.Status{Summary: text}
+		}
+		d.meter.Show(noted)
+	} else if text != d.noted {
 		d.noted = text
-		fmt.Fprintln(d.out, render.Clean(text))
+		d.meter.Print(text)
 	}
 }
 
-func (d *lineDisplay) clear() {}
-
-func (d *lineDisplay) finish(now scene) { writeScene(d.out, now, false) }
-
-// screenDisplay redraws a table in place on a terminal. It stays within the terminal's height, because lines that have scrolled
-// off cannot be redrawn.
-type screenDisplay struct {
-	out           io.Writer
-	width, height int
-	colour        bool
-	drawn         int
-	begun         time.Time
-}
-
-func (d *screenDisplay) pollTimeout() time.Duration { return time.Second }
-
-func (d *screenDisplay) note(text string) {
-	fmt.Fprintf(d.out, "%s%s\n", render.EraseLines(d.drawn), render.Short(render.Clean(text), d.width-1))
-	d.drawn = 1
-}
-
-func (d *screenDisplay) clear() {
-	io.WriteString(d.out, render.EraseLines(d.drawn))
-	d.drawn = 0
-}
-
-func (d *screenDisplay) finish(now scene) {
-	d.clear()
-	writeScene(d.out, now, d.colour)
-}
-
-func (d *screenDisplay) update(now scene) {
-	if d.begun.IsZero() {
-		d.begun = time.Now()
-	}
-	t := render.Table{Header: []string{"MACHINE", "PHASE", "FOR", "ADDRESS", "MESSAGE"}}
-	var ready, upToDate uint32
-	hidden := 0
-	for _, p := range now.pools {
-		ready += findings.Ready(p.GetStatus())
-		upToDate += findings.UpToDate(p.GetStatus())
-	}
-	most := max(d.height-5-len(now.rollouts), 3)
-	for _, m := range now.machines {
-		phase := m.GetStatus().GetPhase()
-		if len(t.Rows) == most || len(now.machines) > most && phase == provisionrv1.Phase_PHASE_READY {
-			hidden++
-			continue
-		}
-		t.Add(findings.Name(m), render.PhaseCell(phase), render.Age(m.GetStatus().GetSince()), render.OrDash(m.GetStatus().GetAddress()),
-			render.Short(render.MachineMessage(m), max(d.width-70, 12)))
-	}
-	lines := t.Lines(d.colour)
-	if hidden > 0 {
-		lines = append(lines, fmt.Sprintf("and %s", render.Counted(hidden, "more machine")))
-	}
-	for _, r := range now.rollouts {
-		if waits := waitsFor(r); waits != "" {
-			lines = append(lines, render.Short(render.Clean(waits), d.width-1))
-		} else if i := slices.IndexFunc(r.GetMachines(), isAwaited); i >= 0 {
-			lines = append(lines, render.Short(render.Clean(awaitedText(r.GetMachines()[i])), d.width-1))
-		} else if r.GetState() == "progressing" {
-			lines = append(lines, render.Short(render.Clean(fmt.Sprintf("generation %d of pool %s is on %d of %d machines: %s", r.GetGeneration(), r.GetPool(), r.GetDone(), r.GetSize(), r.GetReason())), d.width-1))
-		}
-	}
-	lines = append(lines, fmt.Sprintf("%d of %d ready, %d up to date, %s", ready, len(now.machines), upToDate, time.Since(d.begun).Truncate(time.Second)))
-	fmt.Fprintf(d.out, "%s%s\n", render.EraseLines(d.drawn), strings.Join(lines, "\n"))
-	d.drawn = len(lines)
-}
-
-// writeScene ends a wait with the table of machines and a line for each pool.
-func writeScene(w io.Writer, now scene, colour bool) {
-	v := object.MachineView()
-	t := render.Table{Header: v.Header[:v.Wide]}
-	for _, m := range now.machines {
-		t.Add(v.Row(proto.Message(m))[:v.Wide]...)
-	}
-	if len(t.Rows) > 0 {
-		fmt.Fprintln(w, strings.Join(t.Lines(colour), "\n"))
-	}
+// finish ends a wait with the table of machines and a line for each pool.
+func (d *display) finish(now scene) {
+	d.meter.Close()
+	writeMachines(d.out, now.machines, render.Folds(now.slots(), d.full))
 	for _, p := range now.pools {
 		s := p.GetStatus()
 		line := fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), render.OrDash(s.GetState()), findings.Figures(p))
 		if s.GetState() != "ready" && s.GetMessage() != "" {
 			line += ": " + render.Clean(s.GetMessage())
 		}
-		fmt.Fprintln(w, line)
+		fmt.Fprintln(d.out, line)
 	}
+}
+
+// newWaits explains each kind of wait once, however many waves and machines have it.
+func (d *display) newWaits(now scene) (lines []string) {
+	for _, r := range now.rollouts {
+		line := blockage(r)
+		shape := fmt.Sprint(r.GetPool(), r.GetGeneration(), strings.FieldsFunc(line, unicode.IsDigit))
+		if line != "" && !d.told[shape] {
+			d.told[shape], lines = true, append(lines, render.Clean(line))
+		}
+	}
+	return lines
+}
+
+// blockage says what a rollout or one of its machines waits for, or returns "".
+func blockage(r *provisionrv1.RolloutStatus) string {
+	waits := waitsFor(r)
+	if i := slices.IndexFunc(r.GetMachines(), isAwaited); waits == "" && i >= 0 {
+		return awaitedText(r.GetMachines()[i])
+	}
+	return waits
+}
+
+func liveWaits(now scene) (lines []string) {
+	for _, r := range now.rollouts {
+		if line := blockage(r); line != "" {
+			lines = append(lines, render.Clean(line))
+		}
+	}
+	return lines
+}
+
+// failures returns what fails now. A machine that still has time to come up is waited for instead.
+func (s scene) failures() (all []progress.Failure) {
+	lines := s.rolloutLines()
+	for _, m := range s.machines {
+		id := m.GetMetadata().GetName()
+		text := findings.Line(findings.FailureOf(m))
+		if line := lines[id]; text == "" && line.GetState() == "failing" {
+			text = rolloutMessage(line)
+		}
+		if text != "" && !isAwaited(lines[id]) {
+			all = append(all, progress.Failure{ID: id, Machine: findings.Name(m), Text: text})
+		}
+	}
+	return all
+}
+
+// rolloutLines returns the machines' states in their rollouts, by ID.
+func (s scene) rolloutLines() map[string]*provisionrv1.RolloutMachine {
+	lines := map[string]*provisionrv1.RolloutMachine{}
+	for _, r := range s.rollouts {
+		for _, m := range r.GetMachines() {
+			lines[m.GetId()] = m
+		}
+	}
+	return lines
+}
+
+// liveStates words the states of ready machines in a rollout.
+var liveStates = map[string]render.Cell{
+	"proven": {Text: "up to date", Style: render.Green}, "changing": {Text: "changing", Style: render.Yellow},
+	"turn": {Text: "in turn", Style: render.Yellow}, "waiting": {Text: "awaits turn"}, "held": {Text: "unchanged"},
+	"failing": {Text: "failing", Style: render.Red},
+}
+
+// liveTable has a row for each machine or, if folded, for each state and failure, in an order that does not change with their sizes.
+func liveTable(now scene, folded bool) *render.Table {
+	lines := now.rolloutLines()
+	state := func(m *provisionrv1.Machine) render.Cell {
+		cell, ok := liveStates[lines[m.GetMetadata().GetName()].GetState()]
+		if phase := m.GetStatus().GetPhase(); !ok || phase != provisionrv1.Phase_PHASE_READY {
+			return render.PhaseCell(phase)
+		}
+		return cell
+	}
+	if !folded {
+		t := &render.Table{Header: []string{"MACHINE", "STATE", "FOR", "ADDRESS", "MESSAGE"}}
+		for _, g := range fold.Last(fold.Alike(now.machines, findings.Name, nil, false), func(m *provisionrv1.Machine) bool {
+			return len(now.machines) > fold.Few && state(m).Style != render.Green && state(m).Style != render.Plain
+		}) {
+			m := g.Items[0]
+			t.Add(findings.Name(m), state(m), render.Age(m.GetStatus().GetSince()), render.OrDash(m.GetStatus().GetAddress()), render.MachineMessage(m))
+		}
+		return t
+	}
+	groups := fold.Alike(now.machines, findings.Name, func(m *provisionrv1.Machine) string {
+		return state(m).Text + " " + findings.Line(findings.FailureOf(m))
+	}, true)
+	rank := func(g fold.Group[*provisionrv1.Machine]) string {
+		return fmt.Sprintf("%02d %s", g.Items[0].GetStatus().GetPhase(), state(g.Items[0]).Text)
+	}
+	slices.SortStableFunc(groups, func(a, b fold.Group[*provisionrv1.Machine]) int { return strings.Compare(rank(a), rank(b)) })
+	t := &render.Table{Header: []string{"COUNT", "STATE", "MACHINES", "MESSAGE"}}
+	for _, g := range fold.Last(groups, fails) {
+		t.Add(render.Decimal(len(g.Items)), state(g.Items[0]), fold.Brief(g.Names, 3), g.Say(render.MachineMessage))
+	}
+	return t
+}
+
+func fails(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }
+
+// writeMachines prints a table of machines, if there are any. Folded, a machine that is like no other keeps its address.
+func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) error {
+	if len(machines) == 0 {
+		return nil
+	}
+	if !folded {
+		v := object.MachineView()
+		v.Items = render.Messages(machines)
+		return v.Print(render.Streams{Out: w}, render.Output{})
+	}
+	groups := fold.Alike(machines, findings.Name, func(m *provisionrv1.Machine) string {
+		return fmt.Sprintln(m.GetSpec().GetPool(), m.GetStatus().GetPhase(), render.MachineMessage(m))
+	}, true)
+	groups = fold.Last(groups, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY })
+	t := render.Table{Header: []string{"NAME", "COUNT", "PHASE", "ADDRESS", "MESSAGE"}}
+	for _, g := range fold.Last(groups, fails) {
+		s, address := g.Items[0].GetStatus(), ""
+		if len(g.Items) == 1 {
+			address = s.GetAddress()
+		}
+		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.PhaseCell(s.GetPhase()), render.OrDash(address), g.Say(render.MachineMessage))
+	}
+	return t.WriteFolded(w)
 }

@@ -22,50 +22,15 @@ func machines(n int, phase provisionrv1.Phase) []*provisionrv1.Machine {
 	return out
 }
 
-// Each drawing goes back over exactly the lines of the one before, and none is wider or higher than the terminal.
-func TestScreenRedrawsInPlace(t *testing.T) {
-	var out bytes.Buffer
-	d := &screenDisplay{out: &out, width: 100, height: 12}
-	drawn := 0
-	for _, now := range []scene{
-		{},
-		{machines: machines(3, provisionrv1.Phase_PHASE_BOOTING)},
-		{machines: append(machines(30, provisionrv1.Phase_PHASE_READY), machines(30, provisionrv1.Phase_PHASE_BOOTING)...)},
-		{machines: machines(2, provisionrv1.Phase_PHASE_READY)},
-	} {
-		out.Reset()
-		d.update(now)
-		text := out.String()
-		back := fmt.Sprintf("\x1b[%dA\r\x1b[J", drawn)
-		if drawn > 0 && !strings.HasPrefix(text, back) {
-			t.Errorf("after %d lines it begins with %q", drawn, text[:min(20, len(text))])
-		}
-		drawn = strings.Count(text, "\n")
-		if drawn >= d.height {
-			t.Errorf("%d lines on a terminal of %d", drawn, d.height)
-		}
-		for line := range strings.Lines(strings.TrimPrefix(text, back)) {
-			if len([]rune(strings.TrimSpace(line))) > d.width {
-				t.Errorf("line of %d columns: %q", len(line), line)
-			}
-		}
-	}
-	out.Reset()
-	d.note("waiting\nfor a server")
-	d.finish(scene{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
-	if got := out.String(); !strings.Contains(got, "waiting for a server\n\x1b[1A") {
-		t.Errorf("a note is not drawn over: %q", got)
-	}
-}
-
 func TestLinesOnlyWhenSomethingChanges(t *testing.T) {
 	var out bytes.Buffer
-	d := &lineDisplay{out: &out, phases: map[string]provisionrv1.Phase{}}
+	d := newDisplay(&out, false)
 	for range 3 {
 		d.update(scene{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
 	}
 	d.note("waiting")
 	d.note("waiting")
+	d.meter.Close()
 	if got := out.String(); got != "web-1 ready\nwaiting\n" {
 		t.Errorf("got %q", got)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // scene is a snapshot of the watched pools and their machines.
@@ -47,12 +48,24 @@ func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	return nil
 }
 
+// slots counts the machines that the pools have or are to have. A machine and its replacement are one.
+func (s scene) slots() int {
+	size, names := 0, map[string]bool{}
+	for _, p := range s.pools {
+		size += int(p.GetSpec().GetSize())
+	}
+	for _, m := range s.machines {
+		names[findings.Name(m)] = true
+	}
+	return max(size, len(names))
+}
+
 // poolWaiter waits for pools and displays their progress.
 type poolWaiter struct {
 	client  *session.Client
 	streams render.Streams
 	pools   []string
-	display display
+	display *display
 }
 
 // untilGone waits until none of the pools exists.
@@ -61,17 +74,14 @@ func untilGone(ctx context.Context, c *session.Client, s render.Streams, f waitF
 }
 
 func newPoolWaiter(c *session.Client, s render.Streams, pools []string) *poolWaiter {
-	w := &poolWaiter{client: c, streams: s, pools: pools, display: &lineDisplay{out: s.Out, phases: map[string]provisionrv1.Phase{}}}
-	if width, height, ok := render.TerminalSize(s.Out); ok {
-		w.display = &screenDisplay{out: s.Out, width: width, height: height, colour: render.Colours(s.Out)}
-	}
-	return w
+	return &poolWaiter{client: c, streams: s, pools: pools}
 }
 
 // until shows each scene until done accepts one or fails. It outlasts servers that are slow or restart, also in calls that done makes.
 func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, scene) (bool, error)) error {
 	bounded, cancel := f.bound(ctx)
 	defer cancel()
+	w.display = newDisplay(w.streams.Out, f.full())
 	var (
 		now   scene
 		index uint64
@@ -109,6 +119,8 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 }
 
 const (
+	// pollTimeout is the longest time between two scenes. Deadlines pass, and agents return, without a change of the state.
+	pollTimeout = 2 * time.Second
 	// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
 	minPollInterval = 100 * time.Millisecond
 	// pollIntervalPerMachine keeps a waiting client's share of the server's time the same at any size, since each poll lists machines.
@@ -118,7 +130,7 @@ const (
 // pollScene long-polls for a change after index and returns the current scene.
 func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
 	machines, err := w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
-		Index: index, Wait: durationpb.New(w.display.pollTimeout()),
+		Index: index, Wait: durationpb.New(pollTimeout),
 	})
 	if err != nil {
 		return scene{}, 0, err

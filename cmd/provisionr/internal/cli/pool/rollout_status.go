@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 func newRolloutStatus(o *session.Options) *cobra.Command {
@@ -55,12 +57,13 @@ it is halted, rolled back or superseded.`,
 			if err != nil {
 				return err
 			}
-			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r) })
+			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r, bound.full()) })
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
 	bound.register(cmd)
+	render.RegisterFull(cmd, new(bool))
 	return cmd
 }
 
@@ -86,7 +89,7 @@ func rolloutCell(state string) render.Cell {
 }
 
 // writeRollout prints one pool's rollout status, its machines and the suggested commands.
-func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
+func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	on := render.Colours(w)
 	render.WriteFailures(w, r.GetFailure())
 	state := rolloutCell(r.GetState())
@@ -115,11 +118,8 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 	}
 	d.Field("up to date", upToDate)
 	if len(r.GetMachines()) > 0 {
-		t := render.Table{Header: []string{"MACHINE", "GENERATION", "STATE", "FOR", "WHY"}}
-		for _, m := range r.GetMachines() {
-			t.Add(m.GetMachine(), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), rolloutMessage(m))
-		}
-		fmt.Fprintf(w, "\n%s\n", strings.Join(t.Lines(on), "\n"))
+		fmt.Fprintln(w)
+		writeRolloutMachines(w, r.GetMachines(), render.Folds(len(r.GetMachines()), full))
 	}
 	if undo := r.GetUndo(); undo.GetFailure() != nil {
 		d.Title("Why it was rolled back")
@@ -129,6 +129,27 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus) {
 		d.Title("What you can do")
 		writeRemedies(w, r.GetRemedies())
 	}
+}
+
+func writeRolloutMachines(w io.Writer, machines []*provisionrv1.RolloutMachine, folded bool) error {
+	if !folded {
+		t := render.Table{Header: []string{"MACHINE", "GENERATION", "STATE", "FOR", "WHY"}}
+		for _, m := range machines {
+			t.Add(m.GetMachine(), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), rolloutMessage(m))
+		}
+		return t.Write(w, render.Colours(w))
+	}
+	groups := fold.Alike(machines, (*provisionrv1.RolloutMachine).GetMachine, func(m *provisionrv1.RolloutMachine) string {
+		return fmt.Sprintln(m.GetWanted(), m.GetState(), rolloutMessage(m))
+	}, true)
+	t := render.Table{Header: []string{"MACHINES", "COUNT", "GENERATION", "STATE", "LONGEST", "WHY"}}
+	for _, g := range fold.Last(groups, func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" }) {
+		m := slices.MinFunc(g.Items, func(a, b *provisionrv1.RolloutMachine) int {
+			return a.GetSince().AsTime().Compare(b.GetSince().AsTime())
+		})
+		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), g.Say(rolloutMessage))
+	}
+	return t.WriteFolded(w)
 }
 
 // undoText says what the current generation rolls back and why, or returns "".

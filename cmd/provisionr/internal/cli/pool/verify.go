@@ -19,11 +19,13 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 type verifyFlags struct {
 	output  render.Output
 	cached  bool
+	full    bool
 	timeout time.Duration
 }
 
@@ -43,20 +45,27 @@ table.
 
 Reasons, ages and remedies follow the table. The exit code is 1 if a proof fails or is missing, if a
 machine is not ready, or if the pool is degraded or lacks machines. Machines that are being removed
-do not count.`,
+do not count.
+
+In a pool of more than ten, machines with equal results share a row.`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 		return runVerify(ctx, c, o.Streams, f, args)
 	})
 	f.output.Register(cmd, "table", "json", "junit")
+	render.RegisterFull(cmd, &f.full)
 	cmd.Flags().BoolVar(&f.cached, "cached", false, "show the last reported results instead of rerunning the proofs")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the machines")
 	return cmd
 }
 
 // matrix prints a pool's proofs.
-type matrix struct{ findings.Sheet }
+type matrix struct {
+	findings.Sheet
+	// folded prints equal machines once.
+	folded bool
+}
 
 func runVerify(ctx context.Context, c *session.Client, s render.Streams, f verifyFlags, pools []string) error {
 	if len(pools) == 0 {
@@ -83,7 +92,8 @@ func runVerify(ctx context.Context, c *session.Client, s render.Streams, f verif
 		if err != nil {
 			return err
 		}
-		matrices = append(matrices, matrix{findings.NewSheet(pool, proofs)})
+		sheet := findings.NewSheet(pool, proofs)
+		matrices = append(matrices, matrix{sheet, render.Folds(len(sheet.Machines), f.full)})
 	}
 	if err := writeMatrices(s, f.output.Format, matrices); err != nil {
 		return err
@@ -145,6 +155,20 @@ const (
 )
 
 func (m matrix) write(w io.Writer) error {
+	if err := m.writeTables(w); err != nil {
+		return err
+	}
+	m.writeObjections(w)
+	m.writeResults(w)
+	m.writeWarnings(w)
+	m.writeTotals(w)
+	return nil
+}
+
+func (m matrix) writeTables(w io.Writer) error {
+	if m.folded {
+		return m.foldedTable().WriteFolded(w)
+	}
 	width := matrixWidth
 	if columns, _, ok := render.TerminalSize(w); ok {
 		width = columns
@@ -157,11 +181,38 @@ func (m matrix) write(w io.Writer) error {
 			return err
 		}
 	}
-	m.writeObjections(w)
-	m.writeResults(w)
-	m.writeWarnings(w)
-	m.writeTotals(w)
 	return nil
+}
+
+// foldedTable has a row for the machines with equal results, which names the assumptions that are not proven.
+func (m matrix) foldedTable() *render.Table {
+	results := func(machine *provisionrv1.Machine) string {
+		var by [findings.Failed + 1][]string
+		for _, a := range m.Assumptions {
+			result := m.Result(machine, a)
+			by[result] = append(by[result], a)
+		}
+		line := fmt.Sprintf("%d ok", len(by[findings.Proven]))
+		for _, result := range []findings.Result{findings.Failed, findings.Unprovable} {
+			if len(by[result]) > 0 {
+				line += "; " + proofCell(result).Text + " " + strings.Join(by[result], ", ")
+			}
+		}
+		if n := len(by[findings.Missing]); n > 0 {
+			line += fmt.Sprintf("; %d missing", n)
+		}
+		return line
+	}
+	wrong := func(machine *provisionrv1.Machine) bool { return !m.Totals(machine).Hold() }
+	t := &render.Table{Header: []string{strings.ToUpper(m.Pool.GetMetadata().GetName()), "COUNT", "RESULTS"}}
+	for _, g := range fold.Last(fold.By(m.Machines, findings.Name, results), wrong) {
+		cell := render.Cell{Text: results(g.Items[0]), Style: render.Green}
+		if wrong(g.Items[0]) {
+			cell.Style = render.Red
+		}
+		t.Add(g.Cell(), render.Decimal(len(g.Items)), cell)
+	}
+	return t
 }
 
 // tables splits the matrix by columns into tables that fit the width. Each has all rows and at least one column.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 // writeObjections prints what speaks against the pool and its machines, unless the results say it already.
@@ -21,13 +22,22 @@ func (m matrix) writeObjections(w io.Writer) {
 		fmt.Fprintln(w, render.Red.Paint(render.Clean(objection), render.Colours(w)))
 		render.WriteDetail(w, "run", "provisionr describe pool "+m.Pool.GetMetadata().GetName())
 	}
+	var held []*provisionrv1.Machine
+	var objections []*provisionrv1.SlotFailure
 	for _, machine := range m.Machines {
-		if hold := machine.GetStatus().GetHold(); hold != nil {
-			fmt.Fprintln(w, render.Clean(findings.HoldLine(findings.Name(machine), hold)))
+		if machine.GetStatus().GetHold() != nil {
+			held = append(held, machine)
 		}
 		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
-			render.WriteFailure(w, findings.Name(machine), objection)
+			objections = append(objections, findings.OnSlot(findings.Name(machine), objection))
 		}
+	}
+	hold := func(machine *provisionrv1.Machine) string { return findings.Held(machine.GetStatus().GetHold()) }
+	for _, g := range fold.Alike(held, findings.Name, hold, m.folded) {
+		fmt.Fprintln(w, render.Clean(findings.HoldLine(g.Title(), g.Items[0].GetStatus().GetHold())))
+	}
+	for _, f := range render.FoldFailures(objections, m.folded) {
+		render.WriteFailure(w, f.GetSlot(), f.GetFailure())
 	}
 }
 
@@ -45,38 +55,51 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 
 // writeResults explains the results that are not proven. Failures like one that is already shown get a single line.
 func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
-	var reasons []string
-	slots := map[string][]string{}
+	var unprovable []*provisionrv1.Proof
 	for _, a := range m.Assumptions {
+		var failed []*provisionrv1.Proof
 		for _, machine := range m.Machines {
 			for _, p := range m.Proofs(machine, a) {
 				switch m.ResultOf(p) {
 				case findings.Failed:
-					repeated := slices.ContainsFunc(shown, func(f *provisionrv1.Failure) bool { return findings.Alike(f, p.GetFailure()) })
-					m.writeFailed(w, p, repeated)
-					if !repeated && p.GetFailure() != nil {
-						shown = append(shown, p.GetFailure())
-					}
+					failed = append(failed, p)
 				case findings.Unprovable:
-					reason := a + ": " + render.Clean(p.GetFound())
-					if slots[reason] == nil {
-						reasons = append(reasons, reason)
-					}
-					slots[reason] = append(slots[reason], findings.Name(machine))
+					unprovable = append(unprovable, p)
 				}
 			}
 		}
+		for _, g := range fold.Alike(failed, m.subject, finding, m.folded) {
+			failure := g.Items[0].GetFailure()
+			repeated := slices.ContainsFunc(shown, func(f *provisionrv1.Failure) bool { return findings.Alike(f, failure) })
+			m.writeFailed(w, g, repeated)
+			if !repeated && failure != nil {
+				shown = append(shown, failure)
+			}
+		}
 	}
-	for _, reason := range reasons {
-		fmt.Fprintf(w, "n/a %s (%s)\n", reason, strings.Join(slices.Compact(slots[reason]), ", "))
+	reason := func(p *provisionrv1.Proof) string { return p.GetAssumption() + ": " + render.Clean(p.GetFound()) }
+	for _, g := range fold.Alike(unprovable, m.subject, reason, true) {
+		names := strings.Join(slices.Compact(slices.Clone(g.Names)), ", ")
+		if m.folded {
+			names = g.Title()
+		}
+		fmt.Fprintf(w, "n/a %s (%s)\n", g.Say(reason), names)
 	}
 	gaps := m.Gaps()
-	for _, gap := range gaps {
-		fmt.Fprintln(w, render.Red.Paint(fmt.Sprintf("MISSING %s: %s", gap.Slot, gapText(gap)), render.Colours(w)))
+	for _, g := range fold.Alike(gaps, func(gap findings.Gap) string { return gap.Slot }, gapText, m.folded) {
+		fmt.Fprintln(w, render.Red.Paint(fmt.Sprintf("MISSING %s: %s", g.Title(), g.Say(gapText)), render.Colours(w)))
 	}
 	if len(gaps) > 0 {
 		render.WriteDetail(w, "run", "provisionr why "+gaps[0].Slot)
 	}
+}
+
+// subject names the machine that a proof is about.
+func (m matrix) subject(p *provisionrv1.Proof) string { return m.Name(p.GetMachine()) }
+
+// finding is what tells one failed proof of an assumption from another.
+func finding(p *provisionrv1.Proof) string {
+	return cmp.Or(findings.Line(p.GetFailure()), p.GetExpected()+"\n"+p.GetFound())
 }
 
 // gapText says which results are missing, why, and how old they are.
@@ -91,13 +114,15 @@ func gapText(gap findings.Gap) string {
 	return render.Clean(what + ": " + gap.Reason)
 }
 
-func (m matrix) writeFailed(w io.Writer, p *provisionrv1.Proof, repeated bool) {
-	title := "FAIL " + m.Name(p.GetMachine()) + " " + p.GetAssumption()
+func (m matrix) writeFailed(w io.Writer, g fold.Group[*provisionrv1.Proof], repeated bool) {
+	p := g.Items[0]
+	title, cause := "FAIL "+g.Title()+" "+p.GetAssumption(), g.Say(func(p *provisionrv1.Proof) string { return p.GetFailure().GetCause() })
 	if repeated {
-		render.WriteFailure(w, title, &provisionrv1.Failure{Subject: p.GetFailure().GetSubject(), Cause: p.GetFailure().GetCause()})
+		render.WriteFailure(w, title, &provisionrv1.Failure{Subject: p.GetFailure().GetSubject(), Cause: cause})
 		return
 	}
 	if f := proto.CloneOf(p.GetFailure()); f != nil {
+		f.Cause = cause
 		f.Since = cmp.Or(f.GetSince(), p.GetAt())
 		render.WriteFailure(w, title, f)
 		if f.GetCommand() == "" {
@@ -106,9 +131,13 @@ func (m matrix) writeFailed(w io.Writer, p *provisionrv1.Proof, repeated bool) {
 		return
 	}
 	fmt.Fprintln(w, render.Red.Paint(render.Clean(title), render.Colours(w)))
-	render.WriteDetail(w, "expected", p.GetExpected())
-	render.WriteDetail(w, "found", p.GetFound())
-	render.WriteDetail(w, "by", m.Name(p.GetObserver()))
+	observers := fold.Group[*provisionrv1.Proof]{}
+	for _, p := range g.Items {
+		observers.Names = append(observers.Names, m.Name(p.GetObserver()))
+	}
+	render.WriteDetail(w, "expected", g.Say((*provisionrv1.Proof).GetExpected))
+	render.WriteDetail(w, "found", g.Say((*provisionrv1.Proof).GetFound))
+	render.WriteDetail(w, "by", observers.Title())
 	render.WriteDetail(w, "remedy", remedyOf(p))
 }
 
@@ -120,10 +149,14 @@ func remedyOf(p *provisionrv1.Proof) string {
 }
 
 func (m matrix) writeWarnings(w io.Writer) {
+	var warnings []*provisionrv1.SlotFailure
 	for _, machine := range m.Machines {
 		for _, warning := range machine.GetStatus().GetWarnings() {
-			fmt.Fprintln(w, render.Yellow.Paint("warning: "+render.Clean(findings.Headline(findings.Name(machine), warning)), render.Colours(w)))
+			warnings = append(warnings, findings.OnSlot(findings.Name(machine), warning))
 		}
+	}
+	for _, f := range render.FoldFailures(warnings, m.folded) {
+		fmt.Fprintln(w, render.Yellow.Paint("warning: "+render.Clean(findings.Headline(f.GetSlot(), f.GetFailure())), render.Colours(w)))
 	}
 }
 

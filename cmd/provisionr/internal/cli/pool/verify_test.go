@@ -27,7 +27,7 @@ func proven(n int, assumptions []string, fails ...string) matrix {
 			r.Proofs = append(r.Proofs, p)
 		}
 	}
-	return matrix{findings.NewSheet(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}, r)}
+	return matrix{Sheet: findings.NewSheet(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}, r)}
 }
 
 // The matrix is no wider than the terminal, whatever its size, and loses no cell.

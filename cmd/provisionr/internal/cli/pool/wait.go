@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -60,6 +61,7 @@ timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
 	}
 	f.selection.RegisterSelectors(cmd)
 	f.wait.register(cmd)
+	render.RegisterFull(cmd, new(bool))
 	cmd.Flags().StringVar(&f.condition, "for", "ready", "ready, deleted or FIELD=VALUE")
 	return cmd
 }
@@ -82,6 +84,8 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	defer cancel()
 	var subjects object.Set
 	pending := []string{"an answer from a server"}
+	meter := progress.Start(s.Err)
+	var pace progress.Pace
 	met := func(now object.Set) (bool, error) {
 		if subjects == nil || !deleted {
 			subjects = maps.Clone(now)
@@ -89,11 +93,20 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		if pending = nil; !deleted {
 			pending = absent(v, now, names)
 		}
+		total := len(subjects) + len(pending)
 		for id, m := range subjects {
 			if deleted && now[id] != nil || !condition.Matches(m) {
 				pending = append(pending, v.Name(m))
 			}
 		}
+		if readyMachines {
+			meter.Fail(failuresAmong(now)...)
+		}
+		pace.Observe(time.Now(), len(pending))
+		meter.Show(progress.Status{
+			Summary: fmt.Sprintf("%d of %s: %s; waiting for %s", total-len(pending), render.Counted(total, v.Kind), f.condition, fold.Brief(pending, fold.Few)),
+			Done:    total - len(pending), Total: total, Estimate: pace.Estimate(),
+		})
 		return len(pending) == 0, nil
 	}
 	for {
@@ -109,9 +122,14 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 			break
 		}
 	}
+	meter.Close()
 	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
 		slices.SortFunc(pending, fold.Compare)
-		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, render.Short(strings.Join(pending, ", "), 200)).
+		names := strings.Join(pending, ", ")
+		if render.Folds(len(pending), f.wait.full()) {
+			names = fold.Brief(pending, fold.Few)
+		}
+		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, names).
 			WithHint("`provisionr get %s` shows the current state", r.Name)
 	}
 	if err != nil {
@@ -122,6 +140,14 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", render.Counted(len(subjects), v.Kind), f.condition)
 	return nil
+}
+
+func failuresAmong(machines object.Set) []progress.Failure {
+	var s scene
+	for _, m := range machines {
+		s.machines = append(s.machines, m.(*provisionrv1.Machine))
+	}
+	return s.failures()
 }
 
 // doubtedAmong names those of the machines that are [inDoubt].

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
+	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 )
@@ -73,4 +76,27 @@ func EraseLines(n int) string {
 		return ""
 	}
 	return fmt.Sprintf("\x1b[%dA\r\x1b[J", n)
+}
+
+// styles matches what [Style.Paint] adds.
+var styles = regexp.MustCompile("\x1b\\[[0-9]*m")
+
+// Width counts the characters of a line that may be painted.
+func Width(line string) int { return utf8.RuneCountInString(styles.ReplaceAllString(line, "")) }
+
+// Clip is [Short] for a line that may be painted.
+func Clip(line string, n int) string {
+	if Width(line) <= n {
+		return line
+	}
+	var b strings.Builder
+	texts, codes := styles.Split(line, -1), append(styles.FindAllString(line, -1), "")
+	room := max(n-1, 0)
+	for i, text := range texts {
+		runes := []rune(text)
+		shown := min(len(runes), room)
+		b.WriteString(string(runes[:shown]) + codes[i])
+		room -= shown
+	}
+	return b.String() + "…"
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/runstate"
 )
 
@@ -24,7 +25,7 @@ const (
 
 // followFlags control how a run is followed.
 type followFlags struct {
-	detach, lines, cancel bool
+	detach, lines, cancel, full bool
 	// step, machine and tail select output.
 	step, machine string
 	tail          uint64
@@ -93,7 +94,7 @@ func exitCodeOf(r *provisionrv1.WorkflowRun) error {
 }
 
 // renderRun renders a run: its steps, their approvals, and the machines of the current step and of steps that failed.
-func renderRun(r *provisionrv1.WorkflowRun, colour bool) []string {
+func renderRun(r *provisionrv1.WorkflowRun, colour, full bool) []string {
 	lines := []string{render.Clean(runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))}
 	t := render.Table{}
 	begun := 0
@@ -112,9 +113,7 @@ func renderRun(r *provisionrv1.WorkflowRun, colour bool) []string {
 			t.Add("", "", "", render.Clean(answerLine(a)))
 		}
 		if i == len(r.GetSteps())-1 || s.GetState() == runstate.Failed {
-			for _, m := range s.GetMachines() {
-				t.Add("    "+m.GetName(), render.StateCell(m.GetState()), elapsed(m.GetStarted().AsTime(), m.GetEnded().AsTime(), m.GetEnded() != nil), render.Clean(m.GetReason()))
-			}
+			addMachines(&t, s.GetMachines(), render.Folds(len(s.GetMachines()), full))
 		}
 	}
 	if r.GetEnded() == nil && r.GetOutcome() == "" {
@@ -123,6 +122,17 @@ func renderRun(r *provisionrv1.WorkflowRun, colour bool) []string {
 		}
 	}
 	return slices.Concat(lines, t.Lines(colour), approvalRequest(r))
+}
+
+// addMachines adds the machines of a step. Of folded ones it shows the time that the first took.
+func addMachines(t *render.Table, machines []*provisionrv1.MachineRun, folded bool) {
+	outcome := func(m *provisionrv1.MachineRun) string { return m.GetState() + " " + m.GetReason() }
+	groups := fold.Alike(machines, (*provisionrv1.MachineRun).GetName, outcome, folded)
+	for _, g := range fold.Last(groups, func(m *provisionrv1.MachineRun) bool { return folded && m.GetState() == runstate.Failed }) {
+		m := g.Items[0]
+		took := elapsed(m.GetStarted().AsTime(), m.GetEnded().AsTime(), m.GetEnded() != nil)
+		t.Add("    "+g.Cell(), render.StateCell(m.GetState()), took, g.Say((*provisionrv1.MachineRun).GetReason))
+	}
 }
 
 // openGate returns the approval that a run is waiting for, or nil.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/linediff"
 	"github.com/provisionr/provisionr/internal/runplan"
 )
@@ -98,7 +99,7 @@ func (p planText) step(s *provisionrv1.StepPlan) {
 func (p planText) action(prefix string, a *provisionrv1.PlannedAction) {
 	heading := prefix + a.GetKind()
 	if len(a.GetMachines()) > 0 {
-		heading += " on " + strings.Join(a.GetMachines(), ", ")
+		heading += " on " + fold.List(a.GetMachines())
 	}
 	if a.GetSettings() != "" {
 		heading += " (" + a.GetSettings() + ")"

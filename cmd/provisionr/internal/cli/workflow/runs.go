@@ -42,6 +42,7 @@ func newWorkflowRuns(o *session.Options) *cobra.Command {
 
 func newWorkflowShow(o *session.Options) *cobra.Command {
 	var f render.Output
+	var full bool
 	cmd := &cobra.Command{
 		Use: "show RUN", Short: "Show a run's progress, approvals and plan", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
@@ -50,12 +51,13 @@ func newWorkflowShow(o *session.Options) *cobra.Command {
 				return err
 			}
 			return f.Message(o.Streams.Out, r, func() {
-				io.WriteString(o.Streams.Out, strings.Join(renderRun(r, render.Colours(o.Streams.Out)), "\n")+"\n")
+				io.WriteString(o.Streams.Out, strings.Join(renderRun(r, render.Colours(o.Streams.Out), full), "\n")+"\n")
 				printLastPlan(o.Streams.Out, r)
 			})
 		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")
+	render.RegisterFull(cmd, &full)
 	return cmd
 }
 

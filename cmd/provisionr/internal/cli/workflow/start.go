@@ -70,6 +70,7 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 	flags.StringVar(&key, "key", "", "idempotency key: if a run with this key exists, follow it instead")
 	flags.BoolVar(&dry, "dry-run", false, "show exactly what would run, where and as whom, without starting a run")
 	output.Register(cmd, "text", "json", "yaml")
+	render.RegisterFull(cmd, &f.full)
 	flags.BoolVar(&f.detach, "detach", false, "do not wait for the end")
 	flags.BoolVar(&f.lines, "follow", false, "print whole lines, for logs and scripts, also on a terminal")
 	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run if this command is interrupted")

@@ -173,15 +173,15 @@ func (f followFlags) screen(s render.Streams, log *runLog) func() {
 			return
 		}
 		if drawn != log.run {
-			drawn, status = log.run, statusLines(s, log.run)
+			drawn, status = log.run, f.statusLines(s, log.run)
 		}
 		io.WriteString(s.Out, erase+joinLines(lines)+joinLines(status))
 	}
 }
 
 // statusLines renders a run so that it can be erased again, and leaves half of the terminal to the output unless the run asks for approval.
-func statusLines(s render.Streams, r *provisionrv1.WorkflowRun) []string {
-	lines := append([]string{""}, renderRun(r, render.Colours(s.Out))...)
+func (f followFlags) statusLines(s render.Streams, r *provisionrv1.WorkflowRun) []string {
+	lines := append([]string{""}, renderRun(r, render.Colours(s.Out), f.full)...)
 	width, height, ok := render.TerminalSize(s.Out)
 	if !ok || r.GetEnded() != nil {
 		return lines
@@ -191,7 +191,7 @@ func statusLines(s render.Streams, r *provisionrv1.WorkflowRun) []string {
 	}
 	lines = lines[max(0, len(lines)-max(1, height-1)):]
 	for i := range lines {
-		lines[i] = render.Short(lines[i], width-1)
+		lines[i] = render.Clip(lines[i], width-1)
 	}
 	return lines
 }

@@ -11,8 +11,11 @@ import (
 	"github.com/provisionr/provisionr/internal/findings"
 )
 
-// waves reports when machines start and finish their turns, and what rollouts are waiting for.
-type waves struct {
+// steps reports each machine's phases, messages and turns, and what rollouts are waiting for.
+type steps struct {
+	// These hold by ID each machine's last phase, and the last message that it had while ready.
+	phases   map[string]provisionrv1.Phase
+	messages map[string]string
 	// These three hold by ID each machine's last state, the start of its open turn, and what it was last awaited for.
 	states  map[string]string
 	turns   map[string]time.Time
@@ -29,12 +32,38 @@ type awaited struct {
 }
 
 // newLines returns one line for each change since the previous call.
-func (w *waves) newLines(now scene) []string {
+func (w *steps) newLines(now scene) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
-		w.awaited = map[string]awaited{}
+		w.phases, w.messages, w.awaited = map[string]provisionrv1.Phase{}, map[string]string{}, map[string]awaited{}
 	}
-	var out []string
+	lines := append(w.newPhases(now), w.newTurns(now)...)
+	for i := range lines {
+		lines[i] = render.Clean(lines[i])
+	}
+	return lines
+}
+
+func (w *steps) newPhases(now scene) (out []string) {
+	for _, m := range now.machines {
+		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), render.OwnMessage(m)
+		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
+		if w.phases[id] == phase && !news {
+			continue
+		}
+		if w.phases[id] = phase; news {
+			w.messages[id] = message
+		}
+		line := fmt.Sprintf("%s %s", findings.Name(m), render.EnumText(phase))
+		if message != "" {
+			line += ": " + message
+		}
+		out = append(out, line)
+	}
+	return out
+}
+
+func (w *steps) newTurns(now scene) (out []string) {
 	for _, r := range now.rollouts {
 		for _, m := range r.GetMachines() {
 			before := w.states[m.GetId()]

@@ -1,0 +1,150 @@
+package pool
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// mostLines is what a person reads at a glance.
+const mostLines = 30
+
+func wantShort(t *testing.T, out string, patterns ...string) {
+	t.Helper()
+	if n := strings.Count(out, "\n"); n > mostLines {
+		t.Errorf("got %d lines, want at most %d:\n%s", n, mostLines, out)
+	}
+	for _, pattern := range patterns {
+		if !regexp.MustCompile("(?m)" + pattern).MatchString(out) {
+			t.Errorf("no match for %s in:\n%s", pattern, out)
+		}
+	}
+}
+
+// rollingOut is a pool of 200 in waves of 50, of which the first have generation 2.
+func rollingOut(done int) scene {
+	r := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, Settled: 1, Proven: 1, Size: 200, Changes: []string{"files"}, State: "progressing"}
+	s := scene{machines: machines(200, provisionrv1.Phase_PHASE_READY), rollouts: []*provisionrv1.RolloutStatus{r}, pools: []*provisionrv1.Pool{{
+		Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2},
+		Spec:     &provisionrv1.PoolSpec{Size: 200, Rollout: &provisionrv1.RolloutPolicy{Waves: []string{"25%"}}},
+		Status:   &provisionrv1.PoolStatus{Machines: 200, Available: 200, UpToDate: uint32(done)},
+	}}}
+	for i, m := range s.machines {
+		line := &provisionrv1.RolloutMachine{Machine: findings.Name(m), Id: m.Metadata.Name, Wanted: 1, State: "held"}
+		if i < done {
+			line.Wanted, line.State = 2, "proven"
+		} else if i/50 == done/50 {
+			line.Wanted, line.State = 2, "changing"
+		}
+		r.Machines = append(r.Machines, line)
+	}
+	return s
+}
+
+// fail gives the machines with these numbers a failure that names their slot.
+func (s scene) fail(from, to int, cause string) scene {
+	for i := from - 1; i < to; i++ {
+		f := &provisionrv1.Failure{Subject: "service/app", Cause: fmt.Sprintf("%s on web-%d", cause, i+1), Next: "the agent retries"}
+		s.machines[i].Status.Failure = f
+		s.rollouts[0].Machines[i].State, s.rollouts[0].Machines[i].Failure = "failing", f
+	}
+	return s
+}
+
+// logOf shows a scene every second, and returns the log.
+func logOf(t *testing.T, seconds int, full bool, at func(second int) scene) string {
+	var out bytes.Buffer
+	synctest.Test(t, func(*testing.T) {
+		d := newDisplay(&out, full)
+		for second := range seconds {
+			d.update(at(second))
+			time.Sleep(time.Second)
+			synctest.Wait()
+		}
+		d.finish(at(seconds))
+	})
+	return out.String()
+}
+
+func TestALogSumsUpAtIntervals(t *testing.T) {
+	wantShort(t, logOf(t, 600, false, func(second int) scene { return rollingOut(second / 3) }),
+		`^pool web: 200 of 200 ready, 4 up to date; wave 1 of 4, 15s so far$`,
+		`^pool web: 200 of 200 ready, 159 up to date; wave 4 of 4, 8m0s so far, about 2m left$`,
+		`^web-\[1-200\] +200 +ready`)
+}
+
+func TestALogLosesNoFailure(t *testing.T) {
+	out := logOf(t, 100, false, func(second int) scene {
+		s := rollingOut(0).fail(1, second, "exit status 1")
+		if second == 40 {
+			s.fail(170, 170, "exit status 137")
+		}
+		return s
+	})
+	wantShort(t, out, `^web-1: service/app: exit status 1 on web-1$`, `^web-170: service/app: exit status 137 on web-170$`,
+		`^also web-\[2-14\]: `, `^also web-\[15-29\]: `, `^also web-\[30-59\]: `, `^also web-\[60-99\]: `, `, 59 failing;`,
+		`^web-\[101-200\] +100 +ready.*\nweb-\[1-100\] +100 +ready +- +service/app: exit status 1 on web-1 \(as on web-1\)$`)
+}
+
+func TestFullLogsEachMachine(t *testing.T) {
+	if out := logOf(t, 1, true, rollingOut); !strings.Contains(out, "\nweb-137 ready\n") || strings.Contains(out, "web-[") {
+		t.Errorf("got\n%s", out)
+	}
+}
+
+func TestNoTimeLeftWhileAPersonMustAct(t *testing.T) {
+	out := logOf(t, 500, false, func(second int) scene {
+		s := rollingOut(second / 3)
+		if second > 470 {
+			s.rollouts[0].State = "paused"
+		}
+		return s
+	})
+	wantShort(t, out, `; wave 4 of 4, paused, 8m0s so far$`)
+}
+
+func TestRolloutStatusFolds(t *testing.T) {
+	var out bytes.Buffer
+	r := rollingOut(60).fail(61, 190, "exit status 1").fail(7, 7, "exit status 137").rollouts[0]
+	writeRollout(&out, r, false)
+	wantShort(t, out.String(), `^web-\[1-6,8-60\] +59 +2 +proven.*\nweb-\[191-200\] +10 +1 +held.*\nweb-\[101-190\] +90 +1 +failing`,
+		`^web-\[61-100\] +40 +2 +failing`, `^web-7 +1 +2 +failing .* exit status 137 on web-7$`)
+}
+
+func TestAHaltNamesAllFailures(t *testing.T) {
+	s := rollingOut(0).fail(1, 150, "exit status 1")
+	for i := range 5 {
+		s.fail(151+i, 151+i, fmt.Sprint("signal ", i))
+	}
+	var out bytes.Buffer
+	render.PrintError(&out, rolloutError(s.rollouts[0], "halted"))
+	wantShort(t, out.String(), `^web-\[1-150\]: service/app: exit status 1`, `^web-151: .*signal 0`, `^web-155: .*signal 4`)
+}
+
+func TestVerifyFolds(t *testing.T) {
+	m := proven(200, []string{"os", "clock", "files"}, "files")
+	m.folded = true
+	for _, machine := range m.Machines[100:] {
+		p := m.Proofs(machine, "clock")[0]
+		p.State, p.Found = provisionrv1.ProofState_PROOF_STATE_FAILED, "off by "+fmt.Sprint(machine.Spec.Index)+"ms"
+		machine.Status.Warnings = []*provisionrv1.Failure{{Subject: "/", Cause: fmt.Sprintf("%d of 9000 MiB are left", machine.Spec.Index)}}
+	}
+	for _, machine := range m.Machines[50:70] {
+		m.Proofs(machine, "os")[0].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
+	}
+	var out bytes.Buffer
+	if err := m.write(&out); err != nil {
+		t.Fatal(err)
+	}
+	wantShort(t, out.String(), `^web-\[1,3-50,71-100\] +79 +3 ok\nweb-\[101-200\] +100 +2 ok; FAIL clock$`,
+		`^FAIL web-\[101-200\] clock$`, `found: +off by 101ms \(as on web-101\)$`, `^FAIL web-2 files$`, `^MISSING web-\[51-70\]: os`,
+		`^warning: web-\[101-200\]: /: 101 of 9000 MiB`, `^pool web: 479 proven, 101 failed, 0 not provable, 20 missing$`)
+}

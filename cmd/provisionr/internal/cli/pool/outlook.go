@@ -1,0 +1,173 @@
+package pool
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/waveplan"
+)
+
+// outlook sums scenes up: how far the pools have come, and how long the rest will take.
+type outlook struct{ courses map[string]*course }
+
+// course is the progress of one generation of a pool.
+type course struct {
+	generation uint64
+	// most is the most machines that were left, and wave the latest wave.
+	most, wave int
+	// byMachine is the pace within that wave, and byWave the pace from one wave's start to the next, which includes the pauses.
+	byMachine, byWave progress.Pace
+}
+
+func (o *outlook) status(now scene) progress.Status {
+	if o.courses == nil {
+		o.courses = map[string]*course{}
+	}
+	s := progress.Status{Summary: summary(now)}
+	var stages []string
+	var estimates []progress.Estimate
+	for _, p := range now.pools {
+		name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
+		if c := o.courses[name]; c == nil || c.generation != generation {
+			o.courses[name] = &course{generation: generation}
+		}
+		c, r, left := o.courses[name], now.rollout(name), machinesLeft(p)
+		wave, waves := waveOf(p, r)
+		c.observe(wave, left)
+		total := max(c.most, wantedSize(p))
+		s.Done, s.Total = s.Done+total-left, s.Total+total
+		if left == 0 {
+			continue
+		}
+		estimates = append(estimates, c.estimate(r, wave == waves))
+		if stage := stageOf(r, wave, waves); stage != "" && len(now.pools) > 1 {
+			stages = append(stages, name+": "+stage)
+		} else if stage != "" {
+			stages = append(stages, stage)
+		}
+	}
+	if len(stages) > 0 {
+		s.Stage = text.Few(stages)
+	}
+	for _, e := range estimates {
+		s.Estimate = cmp.Or(s.Estimate, estimates[0]).Later(e)
+	}
+	return s
+}
+
+func (c *course) observe(wave, left int) {
+	now := time.Now()
+	if wave != c.wave {
+		c.wave, c.byMachine = wave, progress.Pace{}
+		c.byWave.Observe(now, left)
+	}
+	c.most = max(c.most, left)
+	c.byMachine.Observe(now, left)
+}
+
+// estimate returns none while the end depends on a person or a repair. The pace within a wave says nothing about the waves after it.
+func (c *course) estimate(r *provisionrv1.RolloutStatus, lastWave bool) progress.Estimate {
+	if r.GetAsks() || r.GetState() == "paused" || r.GetState() == "halted" || r.GetFailure() != nil {
+		return progress.Estimate{}
+	}
+	if lastWave {
+		return cmp.Or(c.byMachine.Estimate(), c.byWave.Estimate())
+	}
+	return c.byWave.Estimate()
+}
+
+func wantedSize(p *provisionrv1.Pool) int {
+	if p.GetMetadata().GetDeleted() != nil {
+		return 0
+	}
+	return int(p.GetSpec().GetSize())
+}
+
+// machinesLeft counts the machines that have yet to come, change or go.
+func machinesLeft(p *provisionrv1.Pool) int {
+	size := wantedSize(p)
+	return max(size-int(findings.UpToDate(p.GetStatus())), int(p.GetStatus().GetMachines())-size, 0)
+}
+
+// waveOf returns the current wave and their number. Both are 0 for a change without waves, such as a new pool or a resize.
+func waveOf(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) (wave, waves int) {
+	changes := slices.ContainsFunc(r.GetChanges(), func(field string) bool { return field != "size" })
+	if !changes || r.GetProven() == 0 || r.GetProven() == r.GetGeneration() || p.GetRollout().GetAtOnce() == r.GetGeneration() {
+		return 0, 0
+	}
+	policy, size := p.GetSpec().GetRollout().GetWaves(), int(r.GetSize())
+	released := size
+	if r.GetSettled() != r.GetGeneration() {
+		released = 0
+		for _, m := range r.GetMachines() {
+			if m.GetWanted() == r.GetGeneration() {
+				released++
+			}
+		}
+	}
+	return waveplan.Number(policy, size, max(released, 1)), waveplan.Count(policy, size)
+}
+
+func stageOf(r *provisionrv1.RolloutStatus, wave, waves int) string {
+	var parts []string
+	if r.GetUndo() != nil && r.GetProven() != r.GetGeneration() {
+		parts = append(parts, "rolling back")
+	}
+	if waves > 1 {
+		parts = append(parts, fmt.Sprintf("wave %d of %d", wave, waves))
+	}
+	if state := r.GetState(); r.GetAsks() {
+		parts = append(parts, "waiting for approval")
+	} else if state == "waiting" || state == "paused" || state == "halted" {
+		parts = append(parts, state)
+	}
+	return strings.Join(parts, ", ")
+}
+
+// summary is as in "pool big: 120 of 200 ready, 120 up to date, 60 pending, 20 booting, 2 failing".
+func summary(now scene) string {
+	var ready, upToDate, size, failing int
+	for _, p := range now.pools {
+		ready, upToDate = ready+int(findings.Ready(p.GetStatus())), upToDate+int(findings.UpToDate(p.GetStatus()))
+		size += wantedSize(p)
+	}
+	subject := render.Counted(len(now.pools), "pool")
+	if len(now.pools) == 1 {
+		subject = "pool " + now.pools[0].GetMetadata().GetName()
+	}
+	line := fmt.Sprintf("%s: %d of %d ready, %d up to date", subject, ready, size, upToDate)
+	if size == 0 {
+		line = fmt.Sprintf("%s: %s left", subject, render.Counted(len(now.machines), "machine"))
+	}
+	phases := map[provisionrv1.Phase]int{}
+	lines := now.rolloutLines()
+	for _, m := range now.machines {
+		if phase := m.GetStatus().GetPhase(); fails(m) && !isAwaited(lines[m.GetMetadata().GetName()]) && !blocked(m) {
+			failing++
+		} else if phase != provisionrv1.Phase_PHASE_READY {
+			phases[phase]++
+		}
+	}
+	if failing > 0 {
+		line += fmt.Sprintf(", %d failing", failing)
+	}
+	for _, phase := range slices.Sorted(maps.Keys(phases)) {
+		line += fmt.Sprintf(", %d %s", phases[phase], render.EnumText(phase))
+	}
+	return line
+}
+
+// blocked reports whether a machine only waits for something outside it.
+func blocked(m *provisionrv1.Machine) bool {
+	return findings.FailureOf(m).GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+}

@@ -1,0 +1,112 @@
+package progress
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+)
+
+// terminal keeps the rows that a terminal would show, without colours.
+type terminal struct {
+	width, height int
+	rows          []string
+}
+
+var (
+	erase = regexp.MustCompile(`^\x1b\[(\d+)A\r\x1b\[J`)
+	modes = regexp.MustCompile(`\x1b\[\??\d*[mhl]`)
+)
+
+func (t *terminal) Write(p []byte) (int, error) {
+	text := string(p)
+	if match := erase.FindStringSubmatch(text); match != nil {
+		n, _ := strconv.Atoi(match[1])
+		t.rows, text = t.rows[:len(t.rows)-min(n, t.height-1)], text[len(match[0]):]
+	}
+	for line := range strings.Lines(modes.ReplaceAllString(text, "")) {
+		t.add(strings.TrimSuffix(line, "\n"))
+	}
+	return len(p), nil
+}
+
+func (t *terminal) add(line string) {
+	runes := []rune(line)
+	for ; len(runes) > t.width; runes = runes[t.width:] {
+		t.rows = append(t.rows, string(runes[:t.width]))
+	}
+	t.rows = append(t.rows, string(runes))
+}
+
+func (t *terminal) resize(width int) {
+	rows := t.rows
+	t.width, t.rows = width, nil
+	for _, row := range rows {
+		t.add(row)
+	}
+}
+
+func (t *terminal) meter() *Meter {
+	return start(t, &screen{size: func() (int, int, bool) { return t.width, t.height, true }})
+}
+
+func TestOnlyFailuresStayOnATerminal(t *testing.T) {
+	long := render.Red.Paint(strings.Repeat("long ", 40), true)
+	for _, term := range []*terminal{{width: 100, height: 12}, {width: 20, height: 3}} {
+		m := term.meter()
+		for i := range 30 {
+			m.Show(Status{Summary: long, Details: strings.Split(strings.Repeat(long+"\n", i%20), "\n"), Done: i, Total: 30})
+			m.Fail(Failure{"a", "web-1", "broken"})
+		}
+		m.Fail(Failure{"b", "web-2", "broken"})
+		m.Close()
+		if diff := cmp.Diff([]string{"web-1: broken", "also web-2: broken"}, term.rows); diff != "" {
+			t.Errorf("%d columns: %s", term.width, diff)
+		}
+	}
+}
+
+func TestANarrowedTerminalIsErasedWhole(t *testing.T) {
+	term := &terminal{width: 100, height: 40}
+	m := term.meter()
+	m.Print("kept")
+	m.Show(Status{Summary: strings.Repeat("x", 90)})
+	m.mu.Lock()
+	term.resize(30)
+	m.mu.Unlock()
+	m.Close()
+	if diff := cmp.Diff([]string{"kept"}, term.rows); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestTimeLeftIsHonest(t *testing.T) {
+	for name, c := range map[string]struct {
+		// steps are the seconds at which one more of 100 machines is done.
+		steps []int
+		now   int
+		want  string
+	}{
+		"steady":            {[]int{10, 20, 30, 40}, 45, "about 16m left"},
+		"after a long boot": {[]int{300, 301, 302, 304, 306, 308, 310, 312}, 312, "about 4m left"},
+		"too few steps":     {[]int{10, 20}, 20, ""},
+		"a burst":           {[]int{60, 61, 62, 63}, 63, ""},
+		"slowing down":      {[]int{10, 20, 30, 90}, 90, ""},
+		"stalled":           {[]int{10, 20, 30, 40}, 61, ""},
+	} {
+		at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+		var p Pace
+		p.Observe(at(0), 100)
+		for i, second := range c.steps {
+			p.Observe(at(second), 99-i)
+		}
+		if got := p.Estimate().text(at(c.now)); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

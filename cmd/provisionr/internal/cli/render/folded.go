@@ -1,0 +1,48 @@
+package render
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
+)
+
+// RegisterFull adds the flag that turns folding off.
+func RegisterFull(cmd *cobra.Command, full *bool) {
+	cmd.Flags().BoolVar(full, "full", false, "show each machine, instead of folding equal ones")
+}
+
+// Folds reports whether so many machines are folded.
+func Folds(machines int, full bool) bool { return machines > fold.Few && !full }
+
+// WriteFolded prints a table of folded machines, and how to unfold it.
+func (t *Table) WriteFolded(w io.Writer) error {
+	on := Colours(w)
+	_, err := fmt.Fprintf(w, "%s\n%s\n", strings.Join(t.Lines(on), "\n"), Dim.Paint("(--full shows each machine)", on))
+	return err
+}
+
+// maxDetailed bounds the folded failures that keep their evidence and remedies. They mostly have one cause.
+const maxDetailed = 3
+
+// FoldFailures returns one failure for all machines that have it, with their folded names as its slot.
+func FoldFailures(failures []*provisionrv1.SlotFailure, folded bool) []*provisionrv1.SlotFailure {
+	var out []*provisionrv1.SlotFailure
+	line := func(f *provisionrv1.SlotFailure) string { return findings.Line(f.GetFailure()) }
+	for i, g := range fold.Alike(failures, (*provisionrv1.SlotFailure).GetSlot, line, folded) {
+		f := proto.CloneOf(g.Items[0].GetFailure())
+		if folded && i >= maxDetailed {
+			f = &provisionrv1.Failure{Kind: f.GetKind(), Subject: f.GetSubject()}
+		}
+		f.Cause = g.Say(func(f *provisionrv1.SlotFailure) string { return f.GetFailure().GetCause() })
+		out = append(out, findings.OnSlot(g.Title(), f))
+	}
+	return out
+}

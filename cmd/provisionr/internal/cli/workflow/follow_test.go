@@ -1,0 +1,22 @@
+package workflow
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestARunOnManyMachinesIsFolded(t *testing.T) {
+	step := &provisionrv1.StepRun{Name: "patch", State: runstate.Failed}
+	for i := range 200 {
+		step.Machines = append(step.Machines, &provisionrv1.MachineRun{Name: fmt.Sprint("big-", i+1), State: runstate.Succeeded})
+	}
+	step.Machines[0].State, step.Machines[0].Reason = runstate.Failed, "exit 3"
+	lines := renderRun(&provisionrv1.WorkflowRun{Steps: []*provisionrv1.StepRun{step}}, false, false)
+	if got, want := strings.Join(strings.Fields(strings.Join(lines[1:], " ")), " "), "patch failed big-[2-200] succeeded big-1 failed exit 3"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
