@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 // NewDescribe returns the command `describe`.
@@ -44,8 +46,35 @@ func NewDescribe(o *session.Options) *cobra.Command {
 	return session.Group("describe", "Show the details of a pool or machine", pool, machine)
 }
 
-// describedEvents is how many events a description shows.
-const describedEvents = 12
+// describedEvents is how many events a description shows, and foldedEvents how many it reads to fold them.
+const (
+	describedEvents = 12
+	foldedEvents    = 1000
+)
+
+// recentEvents returns a pool's last events. Folded, the last of those that are alike stands for them all.
+func recentEvents(ctx context.Context, c *session.Client, pool string, folded bool) ([]*provisionrv1.Event, error) {
+	request := &provisionrv1.ListEventsRequest{Pool: pool, Limit: describedEvents}
+	if folded {
+		request.Limit = foldedEvents
+	}
+	list, err := c.Events.ListEvents(ctx, request)
+	if !folded {
+		return list.GetEvents(), err
+	}
+	return foldEvents(list.GetEvents()), err
+}
+
+func foldEvents(events []*provisionrv1.Event) (lasts []*provisionrv1.Event) {
+	byTime := func(a, b *provisionrv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) }
+	for _, g := range fold.Alike(events, render.EventSubject, func(e *provisionrv1.Event) string { return e.GetReason() + e.GetMessage() }, true) {
+		last := proto.CloneOf(slices.MaxFunc(g.Items, byTime))
+		last.Slot = g.Cell()
+		lasts = append(lasts, last)
+	}
+	slices.SortStableFunc(lasts, byTime)
+	return lasts[max(0, len(lasts)-describedEvents):]
+}
 
 func writeRecent(d render.Details, list []*provisionrv1.Event) error {
 	if len(list) == 0 {
@@ -73,7 +102,8 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	if err != nil {
 		return err
 	}
-	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Pool: name, Limit: describedEvents})
+	folded := render.Folds(scene{machines: machines.Machines}.slots(), full)
+	events, err := recentEvents(ctx, c, name, folded)
 	if err != nil {
 		return err
 	}
@@ -82,7 +112,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 		return err
 	}
 	d, s := render.Details{Out: w}, p.GetSpec()
-	failures, folded := p.GetStatus().GetFailures(), render.Folds(scene{machines: machines.Machines}.slots(), full)
+	failures := p.GetStatus().GetFailures()
 	if folded { // The pool's status has only the first few.
 		failures = render.FoldFailures(slices.Concat(failures, failuresOf(machines.Machines)), true)
 	}
@@ -139,7 +169,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 		shown = append(shown, f.GetFailure())
 	}
 	writeProofs(d, matrix{findings.NewSheet(p, proofs), folded}, shown...)
-	return writeRecent(d, events.Events)
+	return writeRecent(d, events)
 }
 
 // failuresOf returns the failures and warnings of machines.

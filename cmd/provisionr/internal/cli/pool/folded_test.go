@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -147,4 +149,19 @@ func TestVerifyFolds(t *testing.T) {
 	wantShort(t, out.String(), `^web-\[1,3-50,71-100\] +79 +3 ok\nweb-\[101-200\] +100 +2 ok; FAIL clock$`,
 		`^FAIL web-\[101-200\] clock$`, `found: +off by 101ms \(as on web-101\)$`, `^FAIL web-2 files$`, `^MISSING web-\[51-70\]: os`,
 		`^warning: web-\[101-200\]: /: 101 of 9000 MiB`, `^pool web: 479 proven, 101 failed, 0 not provable, 20 missing$`)
+}
+
+func TestEventsOfManyMachinesLeaveRoomForOthers(t *testing.T) {
+	events := []*provisionrv1.Event{{Pool: "web", Message: "halted", Time: timestamppb.New(time.Unix(0, 0))}}
+	for i := range 200 {
+		slot := fmt.Sprint("web-", i+1)
+		events = append(events, &provisionrv1.Event{Slot: slot, Message: slot + " is ready", Time: timestamppb.New(time.Unix(int64(i+1), 0))})
+	}
+	var got string
+	for _, e := range foldEvents(events) {
+		got += render.EventSubject(e) + ": " + e.GetMessage() + "\n"
+	}
+	if want := "web: halted\nweb-[1-200]: web-200 is ready\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

@@ -31,7 +31,7 @@ func (e Estimate) text(now time.Time) string {
 	case !now.Before(e.Expires) || left <= 0:
 		return ""
 	case left <= 90*time.Second:
-		return fmt.Sprintf("about %ds left", 10*units(10*time.Second))
+		return fmt.Sprintf("about %ds left", 5*units(5*time.Second))
 	case left <= 90*time.Minute:
 		return fmt.Sprintf("about %dm left", units(time.Minute))
 	}

@@ -19,7 +19,7 @@ type terminal struct {
 }
 
 var (
-	erase = regexp.MustCompile(`^\x1b\[(\d+)A\r\x1b\[J`)
+	erase = regexp.MustCompile(`^\x1b\[(\d+)A\r\x1b\[K\x1b\[C\x1b\[J\r`)
 	modes = regexp.MustCompile(`\x1b\[\??\d*[mhl]`)
 )
 

@@ -75,7 +75,8 @@ func EraseLines(n int) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\x1b[%dA\r\x1b[J", n)
+	// The rest is erased from the second column, because tmux saves the screen in its history if it is erased from the top left corner.
+	return fmt.Sprintf("\x1b[%dA\r\x1b[K\x1b[C\x1b[J\r", n)
 }
 
 // styles matches what [Style.Paint] adds.
