@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec/compose"
 	"github.com/provisionr/provisionr/internal/spec/foreign"
 	"github.com/provisionr/provisionr/internal/spec/tree"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -191,8 +192,8 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 			names = append(names, f.JSONName())
 		}
 	}
-	hint, meant := foreign.Field(string(m.Name()), fold(key.Value))
-	if near := nearest(key.Value, names); hint == "" && near != "" {
+	hint, meant := foreign.Field(string(m.Name()), text.Loose(key.Value))
+	if near := text.Nearest(key.Value, names); hint == "" && near != "" {
 		hint, meant = fmt.Sprintf("did you mean %s?", near), near
 	}
 	if meant != "" {

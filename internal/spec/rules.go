@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/spec/foreign"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // checkAnnotations checks the protovalidate rules annotated on the messages.
@@ -185,7 +186,7 @@ func choices(v protoreflect.Value) []string {
 }
 
 func didYouMean(value string, names []string) string {
-	if n := nearest(value, names); n != "" {
+	if n := text.Nearest(value, names); n != "" {
 		return "did you mean " + n + "?"
 	}
 	return ""

@@ -3,37 +3,7 @@ package spec
 import (
 	"fmt"
 	"strings"
-
-	"github.com/provisionr/provisionr/internal/text"
 )
-
-// nearest returns the candidate that a person who wrote word most likely meant, or "".
-func nearest(word string, candidates []string) string {
-	best, bestDistance := "", len(word)/3+1
-	word = fold(word)
-	for _, c := range candidates {
-		if word == fold(c) {
-			return c
-		}
-		if d := distance(word, fold(c)); d <= bestDistance && (best == "" || d < bestDistance) {
-			best, bestDistance = c, d
-		}
-	}
-	return best
-}
-
-// fold makes min_size, min-size and MinSize the same.
-func fold(s string) string {
-	return strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(s, "_", ""), "-", ""))
-}
-
-// distance counts edits. Long words are not compared.
-func distance(a, b string) int {
-	if len(a) > 64 || len(b) > 64 {
-		return 64
-	}
-	return text.Edits(a, b)
-}
 
 // list writes words as "a, b and c".
 func list(words []string) string {

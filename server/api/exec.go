@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -21,17 +24,35 @@ const (
 	execGrace = 15 * time.Second
 )
 
-// selected returns the running machines that match a selector, or an error if there are none.
-func (s *machineService) selected(ctx context.Context, selector string) ([]*provisionrv1.Machine, error) {
+// selected returns the running machines that match a request's selector or selectors, each once, or an error if there are none.
+func (s *machineService) selected(ctx context.Context, selector string, selectors []string) ([]*provisionrv1.Machine, error) {
+	if (selector == "") == (len(selectors) == 0) {
+		return nil, errs.New(errs.Invalid, "cannot select machines: give either selector or selectors")
+	}
+	if selector != "" {
+		selectors = []string{selector}
+	}
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	machines, err := selectMachines(snapshot, selector)
-	if err == nil && len(machines) == 0 {
-		err = errs.New(errs.NotFound, "cannot find a running machine in %q", selector)
+	var machines []*provisionrv1.Machine
+	seen := map[*provisionrv1.Machine]bool{}
+	for _, one := range slices.Compact(slices.SortedFunc(slices.Values(selectors), fold.Compare)) {
+		more, err := selectMachines(snapshot, one)
+		if err != nil {
+			return nil, err
+		}
+		for _, m := range more {
+			if !seen[m] {
+				seen[m], machines = true, append(machines, m)
+			}
+		}
 	}
-	return machines, err
+	if len(machines) == 0 {
+		return nil, errs.New(errs.NotFound, "cannot find a running machine in %q", fold.Names(selectors))
+	}
+	return machines, nil
 }
 
 // Exec streams the interleaved output of all machines, labelled by machine. A failure on one machine is a message, not an error of the
@@ -41,15 +62,16 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 	if err != nil {
 		return err
 	}
-	machines, err := s.selected(stream.Context(), req.Selector)
+	machines, err := s.selected(stream.Context(), req.Selector, req.Selectors)
 	if err != nil {
 		return err
 	}
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
+	// Other servers run it on the machine that comes with it, but older ones insist on a selector.
 	order := &provisionrv1.ExecRequest{
-		Selector: req.Selector, Command: req.Command, Stdin: req.Stdin, Timeout: durationpb.New(timeout),
+		Selector: cmp.Or(req.Selector, "several"), Command: req.Command, Stdin: req.Stdin, Timeout: durationpb.New(timeout),
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)

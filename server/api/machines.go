@@ -35,7 +35,7 @@ func (s *machineService) ListMachines(ctx context.Context, req *provisionrv1.Lis
 		if gone && !req.Gone || req.Pool != "" && m.GetSpec().GetPool() != req.Pool {
 			continue
 		}
-		m = snapshot.WithHold(m)
+		m = snapshot.Shown(m)
 		resp.Machines = append(resp.Machines, m)
 		// Access control will remove what the caller may not see, so that does not fill the page.
 		if seeks && caller.RoleOn(m.GetSpec().GetPool()) >= provisionrv1.Role_ROLE_VIEWER && seek.Enough(m.GetMetadata().GetName(), m) {
@@ -56,7 +56,7 @@ func (s *machineService) find(ctx context.Context, c provisionrv1.Consistency, n
 		return nil, err
 	}
 	if m := snapshot.MachineNamed(name); m != nil {
-		return snapshot.WithHold(m), nil
+		return snapshot.Shown(m), nil
 	}
 	return nil, notFound("machine", name)
 }

@@ -116,7 +116,7 @@ func proofs(snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Mac
 		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
 			continue // Nothing is assumed of it any more.
 		}
-		resp.Machines = append(resp.Machines, snapshot.WithHold(m))
+		resp.Machines = append(resp.Machines, snapshot.Shown(m))
 		resp.Proofs = append(resp.Proofs, poolview.Proofs(snapshot, m.GetMetadata().GetName(), absent)...)
 	}
 	return resp, nil

@@ -36,7 +36,7 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	if err != nil {
 		return err
 	}
-	machines, err := s.selected(stream.Context(), req.Selector)
+	machines, err := s.selected(stream.Context(), req.Selector, req.Selectors)
 	if err != nil {
 		return err
 	}

@@ -79,6 +79,8 @@ func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.R
 	switch row := row.(type) {
 	case *provisionrv1.Pool:
 		return s.withStatus(snapshot, row)
+	case *provisionrv1.Machine:
+		return snapshot.WithLabels(row)
 	case *provisionrv1.Zone:
 		return snapshot.WholeZone(row.GetMetadata().GetName())
 	case *provisionrv1.WorkflowRun:

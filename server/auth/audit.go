@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -120,6 +121,10 @@ func targetOf(req any) (target []string) {
 		default:
 			target = append(target, string(name)+"="+m.Get(f).String())
 		}
+	}
+	if r, ok := req.(selecting); ok && len(r.GetSelectors()) > 0 {
+		// Half of the room is left for the command.
+		target = append(target, "selector="+text.Clip(fold.Names(r.GetSelectors()), maxTarget/2))
 	}
 	switch r := req.(type) {
 	case *provisionrv1.CreateTokenRequest:

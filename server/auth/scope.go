@@ -26,6 +26,12 @@ const (
 	filtered     = provisionrv1.MethodScope_METHOD_SCOPE_FILTERED
 )
 
+// selecting is a request that names machines or pools.
+type selecting interface {
+	GetSelector() string
+	GetSelectors() []string
+}
+
 // poolsOf returns the pools that a request acts on. The name "" stands for the whole cluster, and for anything unknown.
 func (d *Door) poolsOf(method string, req any) (pools []string) {
 	if r, ok := req.(interface{ GetPool() string }); ok && r.GetPool() != "" {
@@ -42,11 +48,18 @@ func (d *Door) poolsOf(method string, req any) (pools []string) {
 	case provisionrv1.MethodScope_METHOD_SCOPE_MACHINE_NAME:
 		pools = append(pools, poolOfMachine(req.(interface{ GetName() string }).GetName()))
 	case provisionrv1.MethodScope_METHOD_SCOPE_SELECTOR:
-		name, isPool := strings.CutPrefix(req.(interface{ GetSelector() string }).GetSelector(), "pool/")
-		if !isPool {
-			name = poolOfMachine(name)
+		r := req.(selecting)
+		selectors := r.GetSelectors()
+		if r.GetSelector() != "" {
+			selectors = append([]string{r.GetSelector()}, selectors...)
 		}
-		pools = append(pools, name)
+		for _, selector := range selectors {
+			name, isPool := strings.CutPrefix(selector, "pool/")
+			if !isPool {
+				name = poolOfMachine(name)
+			}
+			pools = append(pools, name)
+		}
 	case provisionrv1.MethodScope_METHOD_SCOPE_MANIFEST:
 		for _, o := range req.(interface{ GetObjects() []*provisionrv1.Object }).GetObjects() {
 			pools = append(pools, o.GetPool().GetMetadata().GetName())

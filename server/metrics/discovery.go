@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // group is one entry of Prometheus's HTTP service discovery (https://prometheus.io/docs/prometheus/latest/http_sd/).
@@ -47,7 +48,7 @@ func (m *Metrics) discoverMachines(w http.ResponseWriter, r *http.Request) {
 		if !machine.GetStatus().GetSessionSeen() || pool != "" && pool != slot.GetPool() || !auth.Sees(r.Context(), slot.GetPool()) {
 			continue
 		}
-		target, labels := net.JoinHostPort(machine.GetStatus().GetAddress(), port), targetLabels(snapshot.Pool(slot.GetPool()), machine)
+		target, labels := net.JoinHostPort(machine.GetStatus().GetAddress(), port), targetLabels(snapshot, machine)
 		if port == "" {
 			target, labels["__metrics_path__"] = r.Host, "/metrics/machines/"+machine.GetSpec().GetSlot()
 		}
@@ -56,7 +57,7 @@ func (m *Metrics) discoverMachines(w http.ResponseWriter, r *http.Request) {
 	writeGroups(w, groups)
 }
 
-func targetLabels(pool *provisionrv1.Pool, machine *provisionrv1.Machine) map[string]string {
+func targetLabels(s *state.Snapshot, machine *provisionrv1.Machine) map[string]string {
 	labels := map[string]string{
 		"instance": machine.GetSpec().GetSlot(), "pool": machine.GetSpec().GetPool(),
 		"__meta_provisionr_fqdn":     machine.GetSpec().GetFqdn(),
@@ -64,7 +65,7 @@ func targetLabels(pool *provisionrv1.Pool, machine *provisionrv1.Machine) map[st
 		"__meta_provisionr_provider": machine.GetSpec().GetProvider(),
 		"__meta_provisionr_phase":    phaseName(machine.GetStatus().GetPhase()),
 	}
-	own := pool.GetMetadata().GetLabels()
+	own := s.LabelsOf(machine)
 	for _, key := range slices.Sorted(maps.Keys(own)) { // Two keys can have the same name in Prometheus.
 		labels["__meta_provisionr_label_"+labelName.Replace(key)] = own[key]
 	}

@@ -104,7 +104,7 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 		if number := s.SSHPort(m); number != port.SSH {
 			n["hostname"] = net.JoinHostPort(status.GetAddress(), strconv.Itoa(int(number)))
 		}
-		for key, value := range p.GetMetadata().GetLabels() {
+		for key, value := range s.LabelsOf(m) {
 			n["label:"+key] = value
 		}
 		maps.DeleteFunc(n, func(_, value string) bool { return value == "" })

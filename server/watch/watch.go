@@ -3,6 +3,7 @@ package watch
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,8 @@ type Watcher struct {
 	// seen holds the objects by kind and name. mark is the snapshot that they are from.
 	seen map[string]map[string]seenObject
 	mark state.Mark
+	// labels holds those of each pool, as its machines were sent with them.
+	labels map[string]map[string]string
 	// events is the index until which events were sent, and version the position of the last bookmark.
 	events  uint64
 	version *provisionrv1.Version
@@ -70,6 +73,9 @@ func (w *Watcher) Tables() (tables state.Table) {
 	if tables&state.TablePools != 0 {
 		tables |= state.TableMachines // A pool's status is derived from its machines.
 	}
+	if tables&state.TableMachines != 0 {
+		tables |= state.TablePools // A machine has the labels of its pool.
+	}
 	return tables
 }
 
@@ -103,7 +109,11 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 		versioned := k.table != state.TablePools && k.table != state.TableWorkflows
 		for row := range k.rows(snapshot) {
 			o := seenObject{pool: state.PoolOf(row), sent: true}
-			if versioned && row.GetMetadata().GetVersion().GetIndex() <= req.Index {
+			written := row.GetMetadata().GetVersion().GetIndex()
+			if k.table == state.TableMachines { // Its pool's labels may have changed.
+				written = max(written, snapshot.Pool(o.pool).GetMetadata().GetVersion().GetIndex())
+			}
+			if versioned && written <= req.Index {
 				o.row, o.sent = row, k.selector.Matches(w.listed(snapshot, row))
 			}
 			if w.visible(o.pool) {
@@ -126,7 +136,8 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 			continue
 		}
 		rows, missing := k.rows(snapshot), map[string]bool{}
-		if known && w.version != nil && k.byName {
+		relabelled := k.table == state.TableMachines && w.relabel(snapshot)
+		if known && w.version != nil && k.byName && !relabelled {
 			rows = written(snapshot, k.table, writes, missing)
 		} else {
 			for name := range w.seen[k.name] {
@@ -156,6 +167,27 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 	}
 	w.version, w.mark = snapshot.Version(), snapshot.Mark()
 	return w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: w.version}})
+}
+
+// relabel marks the machines of pools whose labels have changed as out of date, and reports whether there are such pools.
+func (w *Watcher) relabel(snapshot *state.Snapshot) (changed bool) {
+	now := map[string]map[string]string{}
+	for p := range snapshot.Pools() {
+		name := p.GetMetadata().GetName()
+		now[name] = p.GetMetadata().GetLabels()
+		if before, known := w.labels[name]; !known || maps.Equal(before, now[name]) {
+			continue
+		}
+		changed = true
+		for m := range snapshot.MachinesOf(name) {
+			if o, seen := w.seen["machines"][m.GetMetadata().GetName()]; seen {
+				o.row = nil
+				w.seen["machines"][m.GetMetadata().GetName()] = o
+			}
+		}
+	}
+	w.labels = now
+	return changed
 }
 
 // written returns the rows of a table that were written, in order of name. It adds their names and those of deleted ones to names.

@@ -1,5 +1,6 @@
 // Package cli assembles the client commands of provisionr: everything except `server` and `dev`. They are grouped by noun in pool,
-// machine, workflow, network, access, cluster and rundeck, which do not know each other and stand on preview, object, session and render.
+// machine, workflow, network, access, cluster and rundeck, which do not know each other and stand on preview, object, target, usage,
+// session and render.
 //
 // Each command consists of a constructor, its flags and a run function. Commands use only the API of the selected context,
 // and do all I/O through [render.Streams]. Results go to standard output and diagnostics to standard error, so -o json can be piped.

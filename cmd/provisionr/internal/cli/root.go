@@ -19,8 +19,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/rundeck"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/version"
 )
 
@@ -53,9 +53,6 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 	root.SetOut(s.Out)
 	root.SetErr(s.Err)
 	root.SetVersionTemplate("provisionr {{.Version}}\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see %s --help", cmd.CommandPath())
-	})
 	flags := root.PersistentFlags()
 	flags.StringVar(&o.Context, "context", os.Getenv("PROVISIONR_CONTEXT"), "context to use (default: $PROVISIONR_CONTEXT or the current context)")
 	flags.StringSliceVar(&o.Servers, "server", nil, "servers to use instead of the context's, as HOST:PORT")
@@ -81,6 +78,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 	root.AddCommand(pool.NewSchema(o), newVersion(o), cluster.NewSupport(o), newMan())
 	object.CompleteFlags(o, root)
 	_ = root.RegisterFlagCompletionFunc("context", object.CompleteContexts) // The flag is defined above.
+	usage.Apply(root)
 	return root
 }
 
@@ -102,6 +100,11 @@ func Main(root *cobra.Command, s render.Streams, args []string) int {
 		return int(code)
 	}
 	if err != nil {
+		// Cobra reports an unknown first word before any of our code runs, and only as text.
+		var word string
+		if _, other := fmt.Sscanf(err.Error(), "unknown command %q for \"provisionr\"", &word); other == nil {
+			err = usage.Unknown(root, word)
+		}
 		render.PrintError(s.Err, err)
 		return int(session.ExitError)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
@@ -14,7 +15,10 @@ func NewRoot(s render.Streams, kinds ...provider.Kind) *cobra.Command {
 	root := cli.New(s, NewServer(s, kinds), NewDev(s, kinds))
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "cluster" {
-			cmd.AddCommand(clusterAliases(s, kinds)...)
+			for _, alias := range clusterAliases(s, kinds) {
+				usage.Apply(alias)
+				cmd.AddCommand(alias)
+			}
 		}
 	}
 	return root

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
 )
 
@@ -44,9 +45,14 @@ func (s surface) command(thing string, c *cobra.Command, otherNames []string) {
 		}
 	}
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		s.add(thing, "--"+f.Name, strings.TrimSpace(f.Value.Type()+" "+f.DefValue))
+		typeAndDefault := strings.TrimSpace(f.Value.Type() + " " + f.DefValue)
+		if typeAndDefault == "duration 0" {
+			typeAndDefault += "s"
+		}
+		s.add(thing, "--"+f.Name, typeAndDefault)
 		if f.Shorthand != "" {
-			s.add(thing, "-"+f.Shorthand, "--"+f.Name)
+			// A flag that was renamed goes by its first name.
+			s.add(thing, "-"+f.Shorthand, "--"+append(f.Annotations[usage.Formerly], f.Name)[0])
 		}
 		if complete, ok := c.GetFlagCompletionFunc(f.Name); ok {
 			values, _ := complete(c, nil, "")

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -24,15 +25,13 @@ func newAgentsUpgrade(o *session.Options) *cobra.Command {
 	var timeout time.Duration
 	var full bool
 	cmd := &cobra.Command{
-		Use:   "upgrade SELECTOR",
+		Use:   "upgrade TARGET...",
 		Short: "Upgrade agents to the version that the servers provide",
-		Long: `Upgrade agents to the version that the servers provide. Select one machine (by slot, FQDN or ID), a
-pool (pool/NAME) or every machine (all).
+		Long: `Upgrade agents to the version that the servers provide. Name machines, pools, or all.
 
 Each pool is upgraded one machine at a time. If a new agent fails to reconnect, that machine rolls
 back, the upgrade stops, and the exit code is 1.`,
 		Example:           `  provisionr agents upgrade pool/web`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			return runUpgrade(ctx, c, o.Streams, args[0], timeout, full)
@@ -40,11 +39,12 @@ back, the upgrade stops, and the exit code is 1.`,
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 3*time.Minute, "how long to wait for each agent to reconnect")
 	render.RegisterFull(cmd, &full)
-	return cmd
+	return target.Verb{Kind: target.Machine, Takes: target.Joined}.Bind(o, cmd)
 }
 
 func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, selector string, timeout time.Duration, full bool) error {
-	stream, err := c.Machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: selector, Timeout: durationpb.New(timeout)})
+	one, several := target.Selectors(selector)
+	stream, err := c.Machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: one, Selectors: several, Timeout: durationpb.New(timeout)})
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, select
 			return nil
 		}
 		if err != nil {
-			return err
+			return target.Unsupported(several, err)
 		}
 		report.add(m)
 	}

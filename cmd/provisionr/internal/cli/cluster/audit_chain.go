@@ -15,24 +15,25 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/auditchain"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
 func newAuditExport(o *session.Options) *cobra.Command {
-	var since time.Duration
+	var since time.Time
 	cmd := &cobra.Command{
 		Use:   "export SERVER",
 		Short: "Write a server's audit trail to standard output as JSON lines",
 		Args:  cobra.ExactArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return eachTrail(ctx, c, args, timeAgo(since), func(_ string, trail io.Reader) error {
+			return eachTrail(ctx, c, args, timestamp(since), func(_ string, trail io.Reader) error {
 				_, err := io.Copy(o.Streams.Out, trail)
 				return err
 			})
 		}),
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "only the UTC days within this time, such as 24h")
+	usage.Moment(cmd, &since, "since", "only the UTC days from")
 	return cmd
 }
 
@@ -77,12 +78,12 @@ detect that a trail was truncated or rewritten as a whole.`,
 	return cmd
 }
 
-// timeAgo returns the time that long ago, or nil for a flag that was not set.
-func timeAgo(d time.Duration) *timestamppb.Timestamp {
-	if d <= 0 {
+// timestamp returns nil for a flag that was not set.
+func timestamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
 		return nil
 	}
-	return timestamppb.New(time.Now().Add(-d))
+	return timestamppb.New(t)
 }
 
 func eachTrail(ctx context.Context, c *session.Client, servers []string, since *timestamppb.Timestamp, read func(server string, trail io.Reader) error) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 )
@@ -75,7 +76,7 @@ func newLogLevel(o *session.Options) *cobra.Command {
 func newAuditTrail(o *session.Options) *cobra.Command {
 	var (
 		f            render.Output
-		since, until time.Duration
+		since, until time.Time
 		request      provisionrv1.ListAuditRecordsRequest
 	)
 	cmd := &cobra.Command{
@@ -86,7 +87,7 @@ func newAuditTrail(o *session.Options) *cobra.Command {
 Each server records the calls that it answers. This command merges the records of the named servers, or of all servers. If a
 server cannot be reached, it prints the records of the others and exits with code 1.`,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			request.Since, request.Until = timeAgo(since), timeAgo(until)
+			request.Since, request.Until = timestamp(since), timestamp(until)
 			var records []*provisionrv1.AuditRecord
 			err := eachServer(ctx, c, args, func(_ string, server provisionrv1.ClusterServiceClient) error {
 				r, err := server.ListAuditRecords(ctx, &request)
@@ -102,9 +103,9 @@ server cannot be reached, it prints the records of the others and exits with cod
 			return errors.Join(v.Print(o.Streams, f), err)
 		}),
 	}
-	cmd.Flags().DurationVar(&since, "since", 0, "only calls within this time, such as 24h")
+	usage.Moment(cmd, &since, "since", "only calls after")
 	cmd.Flags().StringVar(&request.User, "user", "", "only calls by this user or person")
-	cmd.Flags().DurationVar(&until, "until", 0, "only calls older than this")
+	usage.Moment(cmd, &until, "until", "only calls before")
 	cmd.Flags().StringVar(&request.Method, "method", "", "only calls whose method contains this text, such as delete")
 	cmd.Flags().StringVar(&request.Outcome, "outcome", "", "only calls with this outcome, such as ok or denied")
 	cmd.Flags().StringVar(&request.Text, "text", "", "only calls whose target, credential or address contains this text")

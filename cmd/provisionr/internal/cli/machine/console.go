@@ -9,15 +9,15 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // NewConsole returns the command `console`.
 func NewConsole(o *session.Options) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:               "console MACHINE",
 		Short:             "Show the tail of a machine's boot console",
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			r, err := c.Machines.GetConsole(ctx, &provisionrv1.GetConsoleRequest{Name: args[0]})
@@ -28,4 +28,5 @@ func NewConsole(o *session.Options) *cobra.Command {
 			return err
 		}),
 	}
+	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }

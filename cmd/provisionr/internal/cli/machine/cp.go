@@ -23,6 +23,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -32,14 +33,14 @@ var copyScript string
 // maxUpload bounds a file that is copied to machines, in bytes. Each MiB of it is one call.
 const maxUpload = 1 << 30
 
-var remoteFile = regexp.MustCompile(`(?s)^((?:pool/)?[a-z0-9][-a-z0-9.]*):(/.*)$`)
+var remoteFile = regexp.MustCompile(`(?s)^((?:(?:pool/|machine/)?[a-z0-9][-a-z0-9.]*(?:\[[-0-9,]+\])?,?)*):(/.*)$`)
 
 // NewCopy returns the command `cp`.
 func NewCopy(o *session.Options) *cobra.Command {
-	return &cobra.Command{
-		Use:   "cp FILE SELECTOR:PATH | cp MACHINE:PATH FILE",
+	cmd := &cobra.Command{
+		Use:   "cp FILE TARGET:PATH | cp MACHINE:PATH FILE",
 		Short: "Copy a file to or from machines, through their agents",
-		Long: `Copy a file to a machine, a pool (pool/NAME) or all machines (all), or from one machine. This needs
+		Long: `Copy a file to machines, pools or all machines (all), or from one machine. This needs
 neither SSH nor a route to the machines. PATH must be absolute. The destination may be a directory.
 
 An existing file is replaced only once the copy is complete. On a machine it keeps its owner and mode.
@@ -47,24 +48,36 @@ The agent restores files that the pool's manifest manages.
 
 For directories and files above 1 GiB, use scp or rsync after "provisionr ssh setup".`,
 		Example: `  provisionr cp dump.sql db-1:/var/tmp/
+  provisionr cp -l env=prod motd :/var/tmp/
   provisionr cp web-2:/var/log/nginx/error.log .`,
 		Args: cobra.ExactArgs(2),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			var err error
-			switch from, to := remoteFile.FindStringSubmatch(args[0]), remoteFile.FindStringSubmatch(args[1]); {
-			case from == nil && to != nil:
-				err = upload(ctx, c, o.Streams, args[0], to[1], to[2])
-			case from != nil && to == nil && !selectsMany(from[1]):
-				err = download(ctx, c, o.Streams, from[1], from[2], args[1])
-			default:
-				return errs.New(errs.Invalid, "cannot copy %s to %s", args[0], args[1]).WithHint("use FILE SELECTOR:/PATH or MACHINE:/PATH FILE")
-			}
-			if _, failed := errors.AsType[session.Exit](err); failed {
-				return errs.New(errs.Conflict, "cannot copy %s to %s: see the errors above", args[0], args[1])
-			}
-			return err
-		}),
 	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		from, to := remoteFile.FindStringSubmatch(args[0]), remoteFile.FindStringSubmatch(args[1])
+		verb, remote := target.Verb{Kind: target.Machine, Takes: target.Joined}, to
+		if from != nil {
+			verb.Takes, remote = target.One, from
+		}
+		if (from == nil) == (to == nil) || remote[1] == "" && !target.Selects(cmd) {
+			return errs.New(errs.Invalid, "cannot copy %s to %s", args[0], args[1]).WithHint("use FILE TARGET:/PATH or MACHINE:/PATH FILE")
+		}
+		lookup := target.NewResolver(c, cmd)
+		names, err := verb.Resolve(ctx, lookup, strings.Fields(remote[1]))
+		switch {
+		case err != nil:
+			return err
+		case from != nil:
+			err = download(ctx, c, o.Streams, names[0], from[2], args[1])
+		default:
+			err = upload(ctx, c, o.Streams, args[0], strings.Join(names, ","), to[2])
+		}
+		if _, failed := errors.AsType[session.Exit](err); failed {
+			return errs.New(errs.Conflict, "cannot copy %s to %s: see the errors above", args[0], args[1])
+		}
+		return lookup.Hint(ctx, target.Machine, names, err)
+	})
+	target.Verb{Kind: target.Machine}.Register(cmd)
+	return cmd
 }
 
 // copyStep runs a step of copyScript. The step and path come first, so that they appear in the audit trail.

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 )
@@ -33,20 +34,20 @@ type execFlags struct {
 func NewExec(o *session.Options) *cobra.Command {
 	var f execFlags
 	cmd := &cobra.Command{
-		Use:   "exec SELECTOR -- COMMAND [ARGUMENT...]",
+		Use:   "exec TARGET... -- COMMAND [ARGUMENT...]",
 		Short: "Run a command on machines, through their agents",
-		Long: `Run a command on a machine (by slot, FQDN or id), on all of a pool (pool/NAME), or on all machines (all).
+		Long: `Run a command on machines (by name, FQDN or ID), on pools, or on all machines (all).
 
 No shell is involved: use "sh -c" for one. With several machines, the command runs on 32 at a time.
 Their output is printed in the order of their names, each line after its machine's name, and a summary
 goes to standard error. The exit code is the highest of all, or 255 if the command could not be run.
 
-Flags go before the selector.`,
+Flags go before the targets.`,
 		Example: `  provisionr exec zk-1 -- systemctl status zookeeper
   provisionr exec pool/zk -- sh -c 'printf srvr | nc localhost 2181'
-  provisionr exec --group all -- uname -r`,
+  provisionr exec 'web-[1-3]' db-1 -- uptime
+  provisionr exec --group -l env=prod -- uname -r`,
 		ValidArgsFunction: object.CompleteSelector(o),
-		Args:              cobra.MinimumNArgs(2),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			command := remoteCommand(args)
 			if len(command) == 0 {
@@ -65,7 +66,7 @@ Flags go before the selector.`,
 	cmd.Flags().BoolVarP(&f.group, "group", "g", false, "print equal results once, under the names of their machines")
 	cmd.Flags().BoolVar(&f.stream, "stream", false, "print lines as they arrive instead of in order")
 	cmd.MarkFlagsMutuallyExclusive("group", "stream")
-	return cmd
+	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.BeforeCommand, Then: 1}.Bind(o, cmd)
 }
 
 // remoteCommand is what follows the first argument, with or without a "--" between them.
@@ -111,6 +112,7 @@ func runExec(ctx context.Context, c *session.Client, s render.Streams, f execFla
 func execute(ctx context.Context, c *session.Client, request *provisionrv1.ExecRequest, p *execPrinter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	request.Selector, request.Selectors = target.Selectors(request.Selector)
 	stream, err := c.Machines.Exec(ctx, request)
 	for err == nil {
 		var message *provisionrv1.ExecResponse
@@ -121,7 +123,7 @@ func execute(ctx context.Context, c *session.Client, request *provisionrv1.ExecR
 	if code := p.finish(); errors.Is(err, io.EOF) {
 		return code
 	}
-	return err
+	return target.Unsupported(request.Selectors, err)
 }
 
 // targets are the names that a selector of several machines is expected to match. The server makes the actual selection.
@@ -131,7 +133,7 @@ type targets struct {
 }
 
 func selectsMany(selector string) bool {
-	return selector == "all" || strings.HasPrefix(selector, "pool/")
+	return selector == target.All || strings.ContainsAny(selector, "/,")
 }
 
 func resolveTargets(ctx context.Context, c *session.Client, selector string) (targets, error) {
@@ -139,9 +141,8 @@ func resolveTargets(ctx context.Context, c *session.Client, selector string) (ta
 	if !t.many {
 		return t, nil
 	}
-	_, pool, _ := strings.Cut(selector, "/")
-	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
-	for _, m := range render.SortedMachines(list.GetMachines()) {
+	machines, err := target.Machines(ctx, c, selector)
+	for _, m := range machines {
 		if t.all = append(t.all, findings.Name(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
 			t.running = append(t.running, findings.Name(m))
 		}

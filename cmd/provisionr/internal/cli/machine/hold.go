@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/findings"
 )
 
@@ -22,7 +23,7 @@ func newHold(o *session.Options) *cobra.Command {
 	var force bool
 	var f render.Output
 	cmd := &cobra.Command{
-		Use:   "hold NAME --reason REASON",
+		Use:   "hold TARGET... --reason REASON",
 		Short: "Keep Provisionr from repairing or changing a machine for a while",
 		Long: `Hold a machine for maintenance. Its agent repairs nothing, and nothing automatic reboots, restarts,
 replaces or removes it, even if it is powered off. Its proofs go on, so it leaves its pool's DNS
@@ -31,7 +32,6 @@ names when a service stops. It counts against safety.maxUnavailable.
 The hold ends with "provisionr machine release", or when its time is up. The agent then undoes
 whatever differs from the manifest. To extend a hold, run this command again.`,
 		Example:           `  provisionr machine hold db-1 --reason "checking the file system" --for 2h`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			m, err := c.Machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
@@ -47,17 +47,16 @@ whatever differs from the manifest. To extend a hold, run this command again.`,
 	cmd.Flags().DurationVar(&lasts, "for", time.Hour, "how long the hold lasts from now, at most 168h")
 	cmd.Flags().BoolVar(&force, "force", false, "hold it even beyond safety.maxUnavailable, or while a run works on it")
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Machine, Takes: target.Each}.Bind(o, cmd)
 }
 
 func newRelease(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
-		Use:               "release NAME",
+		Use:               "release TARGET...",
 		Short:             "End the hold of a machine",
 		Long:              "End the hold of a machine. Its agent undoes whatever differs from the manifest, and changes that waited go on.",
 		Example:           `  provisionr machine release db-1`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			m, err := c.Machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{Name: args[0], Release: true, RequestId: session.RequestID()})
@@ -68,7 +67,7 @@ func newRelease(o *session.Options) *cobra.Command {
 		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Machine, Takes: target.Each}.Bind(o, cmd)
 }
 
 func describeHold(m *provisionrv1.Machine) string {

@@ -13,6 +13,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/journal"
 )
@@ -21,25 +23,24 @@ import (
 const maxExecTime = journal.MaxTime
 
 type logFlags struct {
-	follow, all bool
-	lines       uint32
-	since       time.Duration
-	grep        string
+	follow, all  bool
+	lines        uint32
+	since, until time.Time
+	grep         string
 }
 
 // NewLogs returns the command `logs`.
 func NewLogs(o *session.Options) *cobra.Command {
 	var f logFlags
 	cmd := &cobra.Command{
-		Use:   "logs SELECTOR [UNIT...]",
+		Use:   "logs TARGET... [UNIT...]",
 		Short: "Show the journal of machines",
-		Long: `Show the journal of a machine, a pool (pool/NAME) or all machines (all), through their agents.
+		Long: `Show the journal of machines, pools or all machines (all), through their agents.
 Without units, the agent's own log is shown. Times are in UTC.
 
 For a machine whose agent is not connected, use "provisionr console".`,
 		Example: `  provisionr logs web-1
   provisionr logs pool/web nginx --follow`,
-		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: object.CompleteSelector(o),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if f.all && len(args) > 1 {
@@ -65,18 +66,16 @@ For a machine whose agent is not connected, use "provisionr console".`,
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "stream new entries until Ctrl-C, for at most an hour")
 	cmd.Flags().BoolVar(&f.all, "all", false, "show the entries of all units")
 	cmd.Flags().Uint32VarP(&f.lines, "lines", "n", 0, "number of past entries per machine (default: 100, or all with --since or --grep)")
-	cmd.Flags().DurationVar(&f.since, "since", 0, "only entries within this time, such as 2h")
+	usage.Moment(cmd, &f.since, "since", "only entries after")
+	usage.Moment(cmd, &f.until, "until", "only entries before")
 	cmd.Flags().StringVar(&f.grep, "grep", "", "only entries that match this regular expression; case counts if it has capitals")
-	return cmd
+	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.Leading}.Bind(o, cmd)
 }
 
 func (f logFlags) command(units []string) []string {
-	q := journal.Query{Units: units, Grep: f.grep, Follow: f.follow, Lines: 100}
+	q := journal.Query{Units: units, Grep: f.grep, Since: f.since, Until: f.until, Follow: f.follow, Lines: 100}
 	if len(units) == 0 && !f.all {
 		q.Units = []string{journal.Agent}
-	}
-	if f.since > 0 {
-		q.Since = time.Now().Add(-f.since)
 	}
 	if f.lines > 0 {
 		q.Lines = int(f.lines)

@@ -3,7 +3,7 @@ package machine
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -13,19 +13,20 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // New returns the command `machine`.
 func New(o *session.Options) *cobra.Command {
-	return session.Group("machine", "Adopt, hold, reboot, replace or remove a machine",
+	return session.Group("machine", "Adopt, hold, reboot, replace or remove machines",
 		newAdopt(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
 }
 
 func newAdopt(o *session.Options) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
-		Use:   "adopt SLOT --address ADDRESS",
+		Use:   "adopt MACHINE --address ADDRESS",
 		Short: "Print the command that joins an existing machine to a pool",
 		Long: `Print the command that joins an existing machine to an empty slot of a pool with a static provider.
 
@@ -35,7 +36,6 @@ contains a one-time token, and the first host to run it gets the slot.
 
 Until the machine has joined, you can run adopt again to print the same command.`,
 		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			r, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()})
@@ -49,20 +49,22 @@ Until the machine has joined, you can run adopt again to print the same command.
 		}),
 	}
 	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
-	return cmd
+	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }
 
 func newReboot(o *session.Options) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
-		Use:   "reboot NAME",
+		Use:   "reboot TARGET...",
 		Short: "Reboot a machine",
 		Long: `Reboot a machine, if its pool's safety.maxUnavailable allows it.
 
 The command returns once the agent accepts the request. A machine that has not rebooted after ten
-minutes is marked degraded.`,
+minutes is marked degraded.
+
+The command asks unless you name a single machine, and stops at the first that the limit refuses. To
+reboot a pool in turns, use a workflow.`,
 		Example:           `  provisionr machine reboot web-2 --reason "a new kernel"`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			_, err := c.Machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{Name: args[0], Reason: reason, RequestId: session.RequestID()})
@@ -74,7 +76,12 @@ minutes is marked degraded.`,
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
-	return cmd
+	yes := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt")
+	ask := func(ctx context.Context, _ *session.Client, names []string) error {
+		named := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
+		return session.Confirm(ctx, o.Streams, *yes || named, "reboot "+target.Describe(target.Machine, names)+"?")
+	}
+	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
 
 func newReplace(o *session.Options) *cobra.Command {
@@ -82,7 +89,7 @@ func newReplace(o *session.Options) *cobra.Command {
 	var reason string
 	var f render.Output
 	cmd := &cobra.Command{
-		Use:   "replace NAME",
+		Use:   "replace TARGET...",
 		Short: "Replace a machine within its pool's safety limits",
 		Long: `Replace a machine with a new one of the same name. Its data is lost, except on kept disks.
 
@@ -90,12 +97,8 @@ Unlike "delete machine", which acts immediately, the replacement waits for the m
 Follow it with "provisionr rollout status".`,
 		Example: `  provisionr machine replace web-2 --reason "its disk is slow"
   provisionr machine replace web-2 --cancel`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if err := session.Confirm(ctx, o.Streams, yes || cancel, fmt.Sprintf("replace machine %s and lose its data, except on kept disks?", args[0])); err != nil {
-				return err
-			}
 			r, err := c.Machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()})
 			if err != nil {
 				return err
@@ -107,14 +110,18 @@ Follow it with "provisionr rollout status".`,
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a replacement that has not started")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	ask := func(ctx context.Context, _ *session.Client, names []string) error {
+		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
+		return session.Confirm(ctx, o.Streams, yes || cancel, question)
+	}
+	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
 
 func newRemove(o *session.Options) *cobra.Command {
 	var yes bool
 	var f render.Output
 	cmd := &cobra.Command{
-		Use:   "remove NAME",
+		Use:   "remove TARGET...",
 		Short: "Shrink a pool by removing a specific machine",
 		Long: `Shrink a pool by removing a specific machine. The machine is taken out of shared DNS names, runs
 rollout.beforeLeaving, and is deleted. Its data is lost, except on kept disks.
@@ -122,21 +129,8 @@ rollout.beforeLeaving, and is deleted. Its data is lost, except on kept disks.
 Unlike "delete machine", this creates no replacement. To let Provisionr choose the machine, use
 "provisionr scale".`,
 		Example:           `  provisionr machine remove web-2`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if !yes {
-				plan, err := c.Machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], DryRun: true})
-				if err != nil {
-					return err
-				}
-				var question strings.Builder
-				preview.Text{Full: true}.Losses(&question, []*provisionrv1.Change{{Kind: "machine", Name: args[0], Losses: plan.GetLosses()}})
-				fmt.Fprintf(&question, "%s: remove it?", render.Clean(plan.GetMessage()))
-				if err := session.Confirm(ctx, o.Streams, yes, question.String()); err != nil {
-					return err
-				}
-			}
 			r, err := c.Machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: args[0], RequestId: session.RequestID()})
 			if err != nil {
 				return err
@@ -146,5 +140,28 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	ask := func(ctx context.Context, c *session.Client, names []string) error {
+		if yes && len(names) == 1 {
+			return nil
+		}
+		return confirmRemoval(ctx, c, o.Streams, yes, names)
+	}
+	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
+}
+
+// confirmRemoval tries each removal, so that none begins if the servers refuse one, and shows the losses.
+func confirmRemoval(ctx context.Context, c *session.Client, s render.Streams, yes bool, names []string) error {
+	var changes []*provisionrv1.Change
+	question := "remove " + target.Describe(target.Machine, names) + ", without replacements?"
+	for _, name := range names {
+		plan, err := c.Machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: name, DryRun: true})
+		if err != nil {
+			return err
+		}
+		if changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: plan.GetLosses()}); len(names) == 1 {
+			question = render.Clean(plan.GetMessage()) + ": remove it?"
+		}
+	}
+	preview.Text{Full: true}.Losses(s.Err, changes)
+	return session.Confirm(ctx, s, yes, question)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
@@ -42,7 +43,6 @@ agent reported.
 The default account is the one with your name, or else the pool's first account that your role may
 use. Use -i to log in with your own key. If the cluster issues no certificate, the context's key is
 used.`,
-		Args: cobra.MinimumNArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			return runSSH(ctx, c, o.Streams, f, args[0], remoteCommand(args))
 		}),
@@ -53,13 +53,17 @@ used.`,
 	cmd.Flags().BoolVar(&f.vpn, "vpn", false, "use the machine's address in its VPN")
 	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "certificate lifetime (default: 1h)")
 	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o))
+	run := target.Verb{Kind: target.Machine, Count: target.Leading}.Bind(o, cmd).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && !target.Selects(cmd) && strings.Contains(args[0], "@") {
+			f.user, args[0], _ = strings.Cut(args[0], "@")
+		}
+		return run(cmd, args)
+	}
 	return cmd
 }
 
 func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags, name string, command []string) error {
-	if user, machine, ok := strings.Cut(name, "@"); ok {
-		f.user, name = user, machine
-	}
 	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 	if err != nil {
 		return err

@@ -9,13 +9,14 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 func newUserData(o *session.Options) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
-		Use:   "userdata NAME [--address ADDRESS]",
+		Use:   "userdata MACHINE [--address ADDRESS]",
 		Short: "Print a machine's cloud-init user-data",
 		Long: `Print a machine's cloud-init user-data.
 
@@ -24,7 +25,6 @@ one-time join token: keep it secret, and boot the machine with it on any platfor
 cloud-init. For every other machine, the tokens are replaced by placeholders.`,
 		Example: `  provisionr machine userdata db-1 --address 192.0.2.7 > user-data
   provisionr machine userdata web-1`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if address != "" {
@@ -44,5 +44,5 @@ cloud-init. For every other machine, the tokens are replaced by placeholders.`,
 		}),
 	}
 	cmd.Flags().StringVar(&address, "address", "", "for a static provider: the address that the machine will have")
-	return cmd
+	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }

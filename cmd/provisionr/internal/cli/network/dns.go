@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -26,11 +26,7 @@ func NewDNS(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			v := render.View{Kind: "record", Wide: 4, Name: func(m proto.Message) string { return m.(*provisionrv1.Record).GetName() },
-				Header: []string{"NAME", "TTL", "TYPE", "DATA", "ZONE"},
-				Row: render.RowOf(func(r *provisionrv1.Record) []any {
-					return []any{r.GetName(), render.Decimal(r.GetTtl()), r.GetType(), r.GetData(), r.GetZone()}
-				})}
+			v := object.Kind("records").View()
 			v.Items = render.Messages(r.Records)
 			return v.Print(o.Streams, f)
 		}),

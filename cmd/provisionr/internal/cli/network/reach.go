@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -33,10 +34,9 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 		Example: `  provisionr reach db
   provisionr reach db --from web --port 5432
   provisionr reach --from outside -o json`,
-		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			req := &provisionrv1.ListReachRequest{From: from}
+			req := &provisionrv1.ListReachRequest{From: strings.TrimPrefix(strings.TrimPrefix(from, "pool/"), "machine/")}
 			if len(args) > 0 {
 				req.To = args[0]
 			}
@@ -58,7 +58,7 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 	list.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().StringVar(&from, "from", "", "source: a pool, a machine, network, vpn, outside, or an address")
 	cmd.Flags().StringVar(&port, "port", "", "port, for example 5432 or 53/udp")
-	return cmd
+	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
 }
 
 func reaches(all []*provisionrv1.Reach) render.View {

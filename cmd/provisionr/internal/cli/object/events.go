@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -24,45 +27,90 @@ type eventFlags struct {
 	machine string
 	after   uint64
 	limit   uint32
+	since   time.Time
+	// targets are machines, pool/NAME or all.
+	targets []string
+}
+
+// maxEvents is how many events the servers keep.
+const maxEvents = 10_000
+
+// request asks for the events of a single target. Those of several are picked by wants, from all that the servers have.
+func (f eventFlags) request() *provisionrv1.ListEventsRequest {
+	r := &provisionrv1.ListEventsRequest{Pool: strings.TrimPrefix(f.pool, "pool/"), Machine: strings.TrimPrefix(f.machine, "machine/"), After: f.after, Limit: f.limit}
+	switch {
+	case len(f.targets) > 1:
+		r.Limit = maxEvents
+	case len(f.targets) == 0 || f.targets[0] == target.All:
+	case strings.HasPrefix(f.targets[0], "pool/"):
+		r.Pool = strings.TrimPrefix(f.targets[0], "pool/")
+	default:
+		r.Machine = f.targets[0]
+	}
+	return r
+}
+
+func (f eventFlags) wants(e *provisionrv1.Event) bool {
+	about := func(name string) bool {
+		return name == "pool/"+e.GetPool() || name == e.GetSlot() || name == e.GetMachine()
+	}
+	return !e.GetTime().AsTime().Before(f.since) && (len(f.targets) < 2 || slices.ContainsFunc(f.targets, about))
 }
 
 // NewEvents returns the command `events`.
 func NewEvents(o *session.Options) *cobra.Command {
 	var f eventFlags
 	cmd := &cobra.Command{
-		Use:   "events",
-		Short: "Show the event log",
-		Args:  cobra.NoArgs,
-		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
-			return runEvents(ctx, c, o.Streams, f)
-		}),
+		Use:     "events [TARGET...]",
+		Short:   "Show the event log",
+		Example: "  provisionr events pool/web --since 2h --follow",
 	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		if !f.since.IsZero() && !cmd.Flags().Changed("limit") {
+			f.limit = maxEvents
+		}
+		if len(args) > 0 {
+			f.targets = strings.Split(args[0], ",")
+		}
+		return runEvents(ctx, c, o.Streams, f)
+	})
 	f.output.Register(cmd, "text", "json")
 	flags := cmd.Flags()
 	flags.BoolVarP(&f.follow, "follow", "F", false, "stream new events until Ctrl-C")
 	flags.StringVar(&f.pool, "pool", "", "only events for this pool")
 	flags.StringVar(&f.machine, "machine", "", "only events for this machine")
 	flags.Uint64Var(&f.after, "after", 0, "only after this log index")
-	flags.Uint32Var(&f.limit, "limit", 100, "show at most this many past events")
-	return cmd
+	flags.Uint32Var(&f.limit, "limit", 100, "show at most this many past events; with --since, no limit")
+	usage.Moment(cmd, &f.since, "since", "only events after")
+	return target.Verb{Kind: target.Machine, Takes: target.Joined, Optional: true}.Bind(o, cmd)
 }
 
 func runEvents(ctx context.Context, c *session.Client, s render.Streams, f eventFlags) error {
-	request := &provisionrv1.ListEventsRequest{Pool: f.pool, Machine: f.machine, After: f.after, Limit: f.limit}
-	if !f.follow {
+	request := f.request()
+	// The servers cannot count the events of several targets, so their past comes from a list even with --follow.
+	if !f.follow || len(f.targets) > 1 {
 		response, err := c.Events.ListEvents(ctx, request)
 		if err != nil {
 			return err
 		}
 		for _, e := range response.Events {
+			request.After = max(request.After, e.GetVersion().GetIndex())
+		}
+		events := slices.DeleteFunc(response.Events, func(e *provisionrv1.Event) bool { return !f.wants(e) })
+		if f.limit > 0 {
+			events = events[max(0, len(events)-int(f.limit)):]
+		}
+		for _, e := range events {
 			if err := WriteEvent(s.Out, f.output.Format, e); err != nil {
 				return err
 			}
 		}
-		return nil
+		if !f.follow {
+			return nil
+		}
 	}
 	for {
-		err := followEvents(ctx, c, s.Out, f.output.Format, request)
+		err := followEvents(ctx, c, s.Out, f, request)
 		if ctx.Err() != nil {
 			return session.ExitInterrupted
 		}
@@ -75,7 +123,7 @@ func runEvents(ctx context.Context, c *session.Client, s render.Streams, f event
 }
 
 // followEvents streams events, and records the position to resume from in the request.
-func followEvents(ctx context.Context, c *session.Client, w io.Writer, format string, request *provisionrv1.ListEventsRequest) error {
+func followEvents(ctx context.Context, c *session.Client, w io.Writer, f eventFlags, request *provisionrv1.ListEventsRequest) error {
 	stream, err := c.Events.WatchEvents(ctx, request)
 	if err != nil {
 		return err
@@ -86,7 +134,10 @@ func followEvents(ctx context.Context, c *session.Client, w io.Writer, format st
 			return err
 		}
 		request.After = max(request.After, e.GetVersion().GetIndex())
-		if err := WriteEvent(w, format, e); err != nil {
+		if !f.wants(e) {
+			continue
+		}
+		if err := WriteEvent(w, f.output.Format, e); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/query"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -24,7 +26,7 @@ type fetch func(ctx context.Context, c *session.Client, pool string, gone bool) 
 // Resource is a kind that `get` supports.
 type Resource struct {
 	Name    string
-	aliases []string
+	Aliases []string
 	Fetch   fetch
 	View    func() render.View
 	// Message is an empty object of the kind.
@@ -48,6 +50,41 @@ func (f *GetFlags) RegisterSelectors(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.fields, "field-selector", "", "only objects with these fields, such as status.phase!=ready")
 }
 
+func (f *GetFlags) registerFollow(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.watch, "follow", "w", false, "after listing, print each change until Ctrl-C")
+	usage.Renamed(cmd, "watch", "follow")
+}
+
+// Labelled reports whether the objects of a kind can have labels.
+func (r Resource) Labelled() bool {
+	return r.Message.ProtoReflect().Descriptor().Fields().ByName("metadata") != nil
+}
+
+// Select returns the names of the objects that a command's --selector matches, among the named ones if there are any. At least one must.
+func (r Resource) Select(ctx context.Context, c *session.Client, cmd *cobra.Command, names []string) ([]string, error) {
+	selector, err := target.Selector(cmd, r.Message)
+	if err != nil {
+		return nil, err
+	}
+	items, err := r.matching(ctx, c, GetFlags{}, selector, names)
+	var selected []string
+	for _, m := range items {
+		selected = append(selected, r.View().Name(m))
+	}
+	if err == nil && len(selected) == 0 {
+		err = errs.New(errs.NotFound, "none of the %s matches the selector", r.Name).WithHint("`provisionr get %s -o yaml` shows the labels", r.Name)
+	}
+	return selected, err
+}
+
+func (r Resource) matching(ctx context.Context, c *session.Client, f GetFlags, selector query.Selector, names []string) ([]proto.Message, error) {
+	items, err := r.Fetch(ctx, c, f.pool, f.gone)
+	if err == nil && len(names) > 0 {
+		items, err = SelectByName(items, r.View(), names)
+	}
+	return slices.DeleteFunc(items, func(m proto.Message) bool { return !selector.Matches(m) }), err
+}
+
 // selector is applied by the CLI, because older servers would ignore it and return everything.
 func (f *GetFlags) selector(r Resource) (query.Selector, error) {
 	return query.NewSelector(r.Message.ProtoReflect().Descriptor(), f.labels, f.fields)
@@ -55,20 +92,48 @@ func (f *GetFlags) selector(r Resource) (query.Selector, error) {
 
 // NewGet returns the command `get`.
 func NewGet(o *session.Options) *cobra.Command {
+	var f GetFlags
 	cmd := &cobra.Command{Use: "get KIND [NAME...]", Short: "List objects of a kind",
 		Long: "List all objects of a kind, or the named ones. With \"-o manifest\", the output can be applied again.",
-		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+		Example: `  provisionr get pools
+  provisionr get pool/web -o manifest
+  provisionr get machines pool/web --follow`,
+		Args: cobra.ArbitraryArgs,
+	}
+	// This runs only if the first argument is not the name of a subcommand.
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return cmd.Help()
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, names, err := ParseArgs(ctx, target.NewResolver(c, cmd), args)
+			switch {
+			case err != nil:
+				return err
+			case f.output.Format == "manifest" && !slices.Contains(ManifestKinds, r.Name):
+				return errs.New(errs.Invalid, "cannot print %s as a manifest", r.Name).WithHint("use -o yaml")
+			}
+			return runGet(ctx, c, o.Streams, r, f, names)
+		})(cmd, args)
+	}
+	f.output.Register(cmd, "table", "wide", "json", "yaml", "name", "manifest")
+	f.RegisterSelectors(cmd)
+	f.registerFollow(cmd)
 	for _, r := range resources() {
 		var f GetFlags
 		sub := &cobra.Command{
-			Use:     r.Name + " [NAME...]",
-			Aliases: r.aliases,
-			Short:   "List " + r.Name,
-			RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-				return runGet(ctx, c, o.Streams, r, f, args)
-			}),
+			Use:               r.Name + " [NAME...]",
+			Aliases:           r.Aliases,
+			Short:             "List " + r.Name,
 			ValidArgsFunction: CompleteNames(o, r.Name),
 		}
+		sub.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			names, err := r.Names(ctx, target.NewResolver(c, sub), args)
+			if err != nil {
+				return err
+			}
+			return runGet(ctx, c, o.Streams, r, f, names)
+		})
 		formats := []string{"table", "wide", "json", "yaml", "name"}
 		if slices.Contains(ManifestKinds, r.Name) {
 			formats = append(formats, "manifest")
@@ -76,7 +141,7 @@ func NewGet(o *session.Options) *cobra.Command {
 		f.output.Register(sub, formats...)
 		f.RegisterSelectors(sub)
 		if slices.Contains(WatchedKinds, r.Name) {
-			sub.Flags().BoolVarP(&f.watch, "watch", "w", false, "after listing, print each change until Ctrl-C")
+			f.registerFollow(sub)
 		}
 		if slices.Contains([]string{"machines", "slots", "events"}, r.Name) {
 			sub.Flags().StringVar(&f.pool, "pool", "", "only objects in this pool")
@@ -110,77 +175,18 @@ func runGet(ctx context.Context, c *session.Client, s render.Streams, r Resource
 	if err != nil {
 		return err
 	}
-	items, err := r.Fetch(ctx, c, f.pool, f.gone)
-	if err != nil {
+	v := r.View()
+	if v.Items, err = r.matching(ctx, c, f, selector, names); err != nil {
 		return err
 	}
-	v := r.View()
-	if len(names) > 0 {
-		if items, err = SelectByName(items, v, names); err != nil {
-			return err
-		}
-	}
-	v.Items = slices.DeleteFunc(items, func(m proto.Message) bool { return !selector.Matches(m) })
-	v.Single = len(names) == 1
+	v.Single = len(names) == 1 && !namesSeveral(v, names[0])
 	return v.Print(s, f.output)
-}
-
-// SelectByName selects items by name.
-func SelectByName(items []proto.Message, v render.View, names []string) ([]proto.Message, error) {
-	var out []proto.Message
-	for _, name := range names {
-		i := slices.IndexFunc(items, func(m proto.Message) bool { return v.HasName(m, name) })
-		if i < 0 {
-			return nil, errs.New(errs.NotFound, "cannot find %s %q", v.Kind, name)
-		}
-		out = append(out, items[i])
-	}
-	return out, nil
-}
-
-// ParseArgs reads "KIND [NAME...]" or "KIND/NAME...", which is what -o name prints.
-func ParseArgs(args []string) (Resource, []string, error) {
-	kind, _, slash := strings.Cut(args[0], "/")
-	r := Kind(kind)
-	if r.Fetch == nil {
-		return r, nil, errs.New(errs.Invalid, "unknown kind %q", kind).WithHint("use one of: %s", strings.Join(resourceNames(), ", "))
-	}
-	if !slash {
-		args = args[1:]
-	}
-	var names []string
-	for _, arg := range args {
-		name := strings.TrimPrefix(arg, kind+"/")
-		if name == "" || strings.Contains(name, "/") {
-			return r, nil, errs.New(errs.Invalid, "%q does not name one of the %s", arg, r.Name).WithHint("name objects of one kind")
-		}
-		names = append(names, name)
-	}
-	return r, names, nil
-}
-
-func resourceNames() []string {
-	var names []string
-	for _, r := range resources() {
-		names = append(names, r.Name)
-	}
-	return names
 }
 
 // namedBy reads the name out of the metadata.
 func namedBy[T interface{ GetMetadata() *provisionrv1.Metadata }](m proto.Message) string {
 	t, _ := m.(T)
 	return t.GetMetadata().GetName()
-}
-
-// Kind returns the kind with this name or alias, or the zero Resource.
-func Kind(name string) Resource {
-	for _, r := range resources() {
-		if r.Name == name || slices.Contains(r.aliases, name) {
-			return r
-		}
-	}
-	return Resource{}
 }
 
 // slots reads the watch stream up to its first bookmark, because the API has no method that lists slots.

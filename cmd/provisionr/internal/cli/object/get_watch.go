@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
-// WatchedKinds are the kinds that `get --watch` and `wait` support.
+// WatchedKinds are the kinds that `get --follow` and `wait` support.
 var WatchedKinds = []string{"pools", "machines", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "workflows", "workflow-runs"}
 
 // Set holds objects by their metadata name. A changed object is a new message.
@@ -77,7 +77,7 @@ func runWatch(ctx context.Context, c *session.Client, s render.Streams, r Resour
 	case "wide":
 		write = (&watchTable{out: s.Out, view: v}).write
 	default:
-		return errs.New(errs.Invalid, "cannot watch as %q", f.output.Format).WithHint("with --watch, -o takes table, wide, json")
+		return errs.New(errs.Invalid, "cannot watch as %q", f.output.Format).WithHint("with --follow, -o takes table, wide, json")
 	}
 	var before Set
 	return Watch(ctx, c, r, f, names, func(now Set) (bool, error) {

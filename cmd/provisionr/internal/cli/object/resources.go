@@ -35,6 +35,8 @@ func resources() []Resource {
 		{"events", []string{"event"}, getEvents, eventView, &provisionrv1.Event{}},
 		{"users", []string{"user"}, getUsers, userView, &provisionrv1.User{}},
 		{"tokens", []string{"token"}, getTokens, tokenView, &provisionrv1.Token{}},
+		{"records", []string{"record"}, getRecords, recordView, &provisionrv1.Record{}},
+		{"disks", []string{"disk"}, getDisks, diskView, &provisionrv1.AuditEntry{}},
 	}
 }
 
@@ -280,5 +282,44 @@ func RunView() render.View {
 				took = r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()).Round(time.Second).String()
 			}
 			return []any{r.GetMetadata().GetName(), render.StateCell(r.GetState()), render.Age(r.GetStarted()), took, render.OrDash(r.GetStarter().GetName()), render.OrDash(r.GetReason())}
+		})}
+}
+
+func getRecords(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto.Message, error) {
+	r, err := c.Infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{})
+	return render.Messages(r.GetRecords()), err
+}
+
+func recordView() render.View {
+	return render.View{Kind: "record", Wide: 4, Name: func(m proto.Message) string { return m.(*provisionrv1.Record).GetName() },
+		Header: []string{"NAME", "TTL", "TYPE", "DATA", "ZONE"},
+		Row: render.RowOf(func(r *provisionrv1.Record) []any {
+			return []any{r.GetName(), render.Decimal(r.GetTtl()), r.GetType(), r.GetData(), r.GetZone()}
+		})}
+}
+
+// getDisks audits every provider, because the API lists kept disks only there.
+func getDisks(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto.Message, error) {
+	providers, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
+	var disks []proto.Message
+	for _, p := range providers.GetProviders() {
+		audit, err := c.Infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: p.GetMetadata().GetName()})
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range audit.GetEntries() {
+			if e.GetVerdict() == "kept" {
+				disks = append(disks, e)
+			}
+		}
+	}
+	return disks, err
+}
+
+func diskView() render.View {
+	return render.View{Kind: "disk", Wide: 3, Name: func(m proto.Message) string { return m.(*provisionrv1.AuditEntry).GetProviderId() },
+		Header: []string{"NAME", "SLOT", "STATE"},
+		Row: render.RowOf(func(e *provisionrv1.AuditEntry) []any {
+			return []any{e.GetProviderId(), render.OrDash(e.GetSlot()), e.GetState()}
 		})}
 }

@@ -3,115 +3,310 @@ package pool
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-type deleteFlags struct {
-	yes, wait bool
-	timeout   waitFlags
-	text      preview.Text
+// deleter is one run of `delete`.
+type deleter struct {
+	streams            render.Streams
+	yes, wait, abandon bool
+	timeout            waitFlags
+	text               preview.Text
 }
 
-// deletion is a kind that can be deleted.
-type deletion struct {
-	kind, short, warning string
-	delete               func(ctx context.Context, c *session.Client, name string) error
-}
-
-// manifestKind returns the kind as manifests spell it, or "" if they cannot declare it. Only those kinds have a plan.
-func (k deletion) manifestKind() string {
-	for _, kind := range spec.Kinds() {
-		if strings.EqualFold(kind, k.kind) {
-			return kind
-		}
+// register adds the flags for a kind, or for all kinds.
+func (d *deleter) register(cmd *cobra.Command, kind string) {
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
+	if kind == "" || manifestKind(kind) != "" {
+		d.text.Register(cmd)
 	}
-	return ""
+	if kind == "provider" {
+		cmd.Flags().BoolVar(&d.abandon, "abandon", false, "delete it even if it does not answer, or instances or kept disks remain")
+	}
+	if kind == "" || kind == "pool" {
+		cmd.Flags().BoolVar(&d.wait, "wait", false, "wait until the last machine is gone")
+		d.timeout.register(cmd)
+	}
 }
 
 // NewDelete returns the command `delete`.
 func NewDelete(o *session.Options) *cobra.Command {
-	var abandon bool
-	infra := func(kind string) func(ctx context.Context, c *session.Client, name string) error {
-		return func(ctx context.Context, c *session.Client, name string) error {
-			_, err := c.Infra.DeleteInfra(ctx, &provisionrv1.DeleteInfraRequest{Kind: kind, Name: name, RequestId: session.RequestID(), Abandon: abandon})
+	d := &deleter{streams: o.Streams}
+	var manifest manifestFlags
+	cmd := &cobra.Command{
+		Use:   "delete KIND NAME... | delete KIND/NAME... | delete -f FILE",
+		Short: "Delete objects by name, by label, or as a manifest declares them",
+		Long: `Delete objects of any kind. The command shows what matched and what would be lost, and asks.
+
+Nothing is deleted if a name does not exist, or if an object is used by one that stays. Objects are
+deleted before those that they use, so the command waits for a pool's machines to go before it deletes
+the pool's network. With -f, objects that do not exist are skipped: repeat the command to continue.`,
+		Example: `  provisionr delete pool web
+  provisionr delete pool/web vpn/office
+  provisionr delete -f examples/web.yaml`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && len(manifest.files) > 0 {
+				return errs.New(errs.Invalid, "cannot combine -f with the name %q", args[0]).WithHint("use one or the other")
+			}
+			_, err := byKind(cmd, args)
 			return err
-		}
+		},
 	}
-	kinds := []deletion{
-		{"pool", "Delete a pool with all its machines", "delete pool %s and all its machines?", func(ctx context.Context, c *session.Client, name string) error {
-			_, err := c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: name, RequestId: session.RequestID()})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return o.Run(func(ctx context.Context, c *session.Client, args []string) error { return d.named(ctx, c, cmd, args) })(cmd, args)
+		}
+		if len(manifest.files) == 0 {
+			return cmd.Help()
+		}
+		objects, err := manifest.read(cmd.Context(), o.Streams)
+		if err != nil {
 			return err
-		}},
-		{"machine", "Delete a machine; its pool replaces it", "delete machine %s at once, and lose its data, except on kept disks?", func(ctx context.Context, c *session.Client, name string) error {
-			_, err := c.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: name, RequestId: session.RequestID()})
-			return err
-		}},
-		{"zone", "Delete a zone that no pool uses", "delete zone %s?", infra("zones")},
-		{"network", "Delete a network that no pool uses", "delete network %s?", infra("networks")},
-		{"provider", "Delete a provider that nothing uses, with its firewall groups", "delete provider %s?", infra("providers")},
-		{"disk", "Delete a kept disk, named PROVIDER/ID as \"provisionr audit cloud\" lists it", "permanently delete disk %s and its data?", infra("disks")},
-		{"user", "Delete a user", "delete user %s?", func(ctx context.Context, c *session.Client, name string) error {
-			_, err := c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: name})
-			return err
-		}},
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, _ []string) error { return d.declared(ctx, c, objects) })(cmd, args)
 	}
-	cmd := session.Group("delete", "Delete a pool, machine, zone, network, provider, disk or user")
-	for _, k := range kinds {
-		var f deleteFlags
-		sub := &cobra.Command{
-			Use:   k.kind + " NAME...",
-			Short: k.short,
-			Args:  cobra.MinimumNArgs(1),
-			RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-				return runDelete(ctx, c, o.Streams, k, f, args)
-			}),
-		}
-		if r := object.Kind(k.kind); r.Fetch != nil {
-			sub.ValidArgsFunction = object.CompleteNames(o, r.Name)
-		}
-		sub.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
-		if k.manifestKind() != "" {
-			f.text.Register(sub)
-		}
-		if k.kind == "provider" {
-			sub.Flags().BoolVar(&abandon, "abandon", false, "delete it even if it does not answer, or instances or kept disks remain")
-		}
-		if k.kind == "pool" {
-			sub.Flags().BoolVar(&f.wait, "wait", false, "wait until the last machine is gone")
-			f.timeout.register(sub)
-		}
-		cmd.AddCommand(sub)
+	manifest.register(cmd)
+	d.register(cmd, "")
+	for _, k := range deletables {
+		cmd.AddCommand(newDeleteKind(o, k))
 	}
 	return cmd
 }
 
-func runDelete(ctx context.Context, c *session.Client, s render.Streams, k deletion, f deleteFlags, names []string) error {
-	if !f.yes {
-		if err := preview.ConfirmDeletion(ctx, c, s, f.text, k.manifestKind(), names, fmt.Sprintf(k.warning, strings.Join(names, ", "))); err != nil {
+func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
+	d, r := &deleter{streams: o.Streams}, object.Kind(k.kind)
+	cmd := &cobra.Command{
+		Use: k.kind + " NAME...", Short: k.short, ValidArgsFunction: object.CompleteNames(o, r.Name),
+		Aliases: slices.DeleteFunc(append([]string{r.Name}, r.Aliases...), func(name string) bool { return name == k.kind }),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if target.Selects(cmd) {
+				return nil
+			}
+			return cobra.MinimumNArgs(1)(cmd, args)
+		},
+	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		lookup := target.NewResolver(c, cmd)
+		all, err := find(ctx, c, lookup, cmd, k.kind, args, false)
+		if err != nil {
 			return err
 		}
-	}
-	for _, name := range names {
-		if err := k.delete(ctx, c, name); err != nil {
-			return err
+		if len(all) > 1 || target.Selects(cmd) || all[0].name != args[0] && k.kind == "machine" {
+			return d.several(ctx, c, all)
 		}
-		fmt.Fprintf(s.Out, "%s/%s is being deleted\n", k.kind, name)
+		if err = d.one(ctx, c, all[0]); k.kind == "pool" || k.kind == "machine" {
+			return lookup.Hint(ctx, target.Kind(k.kind), []string{all[0].name}, err)
+		}
+		return err
+	})
+	d.register(cmd, k.kind)
+	if k.kind == "pool" || k.kind == "machine" {
+		cmd.Use = k.kind + " " + strings.ToUpper(k.kind) + "..."
+		target.Verb{Kind: target.Kind(k.kind)}.Register(cmd)
+	} else if r.Labelled() {
+		cmd.Flags().StringP("selector", "l", "", "the objects with these labels, such as env=test")
 	}
-	if !f.wait {
-		return nil
+	return cmd
+}
+
+// byKind sorts the arguments "KIND/NAME..." or "KIND NAME..." by the rank of their kinds.
+func byKind(cmd *cobra.Command, args []string) (map[int][]string, error) {
+	words, err := target.Unfold(args)
+	if err == nil && len(words) > 0 && rank(words[0]) >= 0 {
+		if len(words) == 1 {
+			return nil, usage.Missing(cmd, "NAME")
+		}
+		return map[int][]string{rank(words[0]): words[1:]}, nil
 	}
-	if err := untilGone(ctx, c, s, f.timeout, names); err != nil {
+	names := map[int][]string{}
+	for _, word := range words {
+		kind, _, slash := strings.Cut(word, "/")
+		if !slash || rank(kind) < 0 {
+			return nil, usage.Unknown(cmd, kind)
+		}
+		names[rank(kind)] = append(names[rank(kind)], word)
+	}
+	return names, err
+}
+
+func (d *deleter) named(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) error {
+	names, err := byKind(cmd, args)
+	if err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Out, "deleted %s\n", strings.Join(names, ", "))
+	var all []doomed
+	for i, k := range deletables {
+		if names[i] != nil {
+			more, err := find(ctx, c, target.NewResolver(c, cmd), cmd, k.kind, names[i], true)
+			if err != nil {
+				return err
+			}
+			all = append(all, more...)
+		}
+	}
+	return d.several(ctx, c, all)
+}
+
+// find returns the objects that words and --selector stand for: at least one. They exist, unless it is a single name and check is false.
+func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command, kind string, words []string, check bool) ([]doomed, error) {
+	r := object.Kind(kind)
+	names, err := r.Names(ctx, lookup, words)
+	switch {
+	case kind == "pool" || kind == "machine":
+		names, err = target.Verb{Kind: target.Kind(kind), Takes: target.Several, Disrupts: true, Checked: check}.Resolve(ctx, lookup, words)
+	case err != nil:
+	case kind == "record":
+		for i := 0; i < len(names) && err == nil; i++ {
+			_, err = staticRecord(ctx, c, names[i])
+		}
+	case check || len(names) != 1 || target.Selects(cmd):
+		names, err = r.Select(ctx, c, cmd, names)
+	}
+	var all []doomed
+	for _, name := range names {
+		if d := (doomed{kind, name}); !slices.Contains(all, d) {
+			all = append(all, d)
+		}
+	}
+	return all, err
+}
+
+// declared deletes those of a manifest's objects that exist.
+func (d *deleter) declared(ctx context.Context, c *session.Client, objects []*provisionrv1.Object) error {
+	var all []doomed
+	present := map[string][]proto.Message{}
+	for _, o := range objects {
+		item := doomed{deletables[rank(spec.KindOf(o))].kind, spec.Name(o)}
+		r := object.Kind(item.kind)
+		if _, listed := present[item.kind]; !listed {
+			items, err := r.Fetch(ctx, c, "", false)
+			if err != nil {
+				return err
+			}
+			present[item.kind] = items
+		}
+		if slices.ContainsFunc(present[item.kind], func(m proto.Message) bool { return r.View().Name(m) == item.name }) {
+			all = append(all, item)
+		} else {
+			fmt.Fprintf(d.streams.Err, "%s does not exist\n", item)
+		}
+	}
+	if len(all) == 0 {
+		fmt.Fprintln(d.streams.Out, "nothing to delete")
+		return nil
+	}
+	slices.SortStableFunc(all, func(a, b doomed) int { return rank(a.kind) - rank(b.kind) })
+	return d.several(ctx, c, all)
+}
+
+// one deletes an object that was named exactly. With --yes it needs no plan, and so no provider that answers.
+func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error {
+	if !d.yes {
+		question := fmt.Sprintf(deletables[rank(item.kind)].question, item.name)
+		if err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
+			return err
+		}
+	}
+	return d.run(ctx, c, []doomed{item}, nil)
+}
+
+// several shows what has matched and what would be lost, also with --yes, and deletes nothing unless all can go.
+func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) error {
+	users, err := usersOf(ctx, c, all)
+	if err != nil {
+		return err
+	}
+	for _, item := range all {
+		for _, user := range users[item] {
+			if !slices.Contains(all, user) {
+				return errs.New(errs.Conflict, "cannot delete %s: %s uses it, and would stay; nothing was deleted", item, user).
+					WithHint("delete %s too, or leave %s out", user, item)
+			}
+		}
+	}
+	for _, k := range deletables {
+		if names := namesOf(all, k.kind); len(names) > 0 {
+			fmt.Fprintln(d.streams.Err, strings.TrimSuffix("delete "+target.Describe(target.Kind(k.kind), names)+", "+k.loss, ", "))
+		}
+	}
+	freed := func(kind, name string) bool { return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 }
+	question := "delete " + render.Counted(len(all), "object") + "?"
+	if err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question); err != nil {
+		return err
+	}
+	return d.run(ctx, c, all, users)
+}
+
+func namesOf(all []doomed, kind string) (names []string) {
+	for _, item := range all {
+		if item.kind == kind {
+			names = append(names, item.name)
+		}
+	}
+	return names
+}
+
+func planOf(all []doomed) (deletions []*provisionrv1.Deletion) {
+	for _, item := range all {
+		if kind := manifestKind(item.kind); kind != "" {
+			deletions = append(deletions, &provisionrv1.Deletion{Kind: kind, Name: item.name})
+		}
+	}
+	return deletions
+}
+
+// run deletes in order. A pool uses things until its last machine is gone.
+func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, users map[doomed][]doomed) error {
+	leaving := namesOf(all, "pool")
+	for i, item := range all {
+		var err error
+		if leaving != nil && (item.kind == "disk" || len(namesOf(users[item], "pool")) > 0) {
+			err, leaving = d.awaitPools(ctx, c, leaving), nil
+		}
+		if err == nil {
+			err = item.delete(ctx, c, d.abandon)
+		}
+		if err != nil {
+			if len(all) > 1 {
+				fmt.Fprintf(d.streams.Err, "not deleted: %s\n", foldDoomed(all[i:]))
+			}
+			return err
+		}
+		fmt.Fprintf(d.streams.Out, "%s is being deleted\n", item)
+	}
+	if !d.wait || leaving == nil {
+		return nil
+	}
+	return d.awaitPools(ctx, c, leaving)
+}
+
+func (d *deleter) awaitPools(ctx context.Context, c *session.Client, pools []string) error {
+	if err := untilGone(ctx, c, d.streams, d.timeout, pools); err != nil {
+		return err
+	}
+	fmt.Fprintf(d.streams.Out, "deleted %s\n", strings.Join(pools, ", "))
 	return nil
+}
+
+func foldDoomed(all []doomed) string {
+	var names []string
+	for _, item := range all {
+		names = append(names, item.String())
+	}
+	return fold.Names(names)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
@@ -23,27 +24,21 @@ import (
 
 // NewDescribe returns the command `describe`.
 func NewDescribe(o *session.Options) *cobra.Command {
+	one := func(kind target.Kind, describe func(context.Context, *session.Client, io.Writer, string) error) *cobra.Command {
+		return target.Verb{Kind: kind, Takes: target.Each}.Bind(o, &cobra.Command{
+			Use:               string(kind) + " " + strings.ToUpper(string(kind)) + "...",
+			Aliases:           []string{string(kind) + "s"},
+			Short:             "Show the details of " + string(kind) + "s",
+			ValidArgsFunction: object.CompleteNames(o, string(kind)),
+			RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+				return describe(ctx, c, o.Streams.Out, args[0])
+			}),
+		})
+	}
 	var full bool
-	pool := &cobra.Command{
-		Use:               "pool NAME",
-		Short:             "Show the details of a pool",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: object.CompleteNames(o, "pools"),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return describePool(ctx, c, o.Streams.Out, args[0], full)
-		}),
-	}
+	pool := one(target.Pool, func(ctx context.Context, c *session.Client, w io.Writer, name string) error { return describePool(ctx, c, w, name, full) })
 	render.RegisterFull(pool, &full)
-	machine := &cobra.Command{
-		Use:               "machine NAME",
-		Short:             "Show the details of a machine",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: object.CompleteNames(o, "machines"),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return describeMachine(ctx, c, o.Streams.Out, args[0])
-		}),
-	}
-	return session.Group("describe", "Show the details of a pool or machine", pool, machine)
+	return describeAny(o, pool, one(target.Machine, describeMachine))
 }
 
 // describedEvents is how many events a description shows, and foldedEvents how many it reads to fold them.

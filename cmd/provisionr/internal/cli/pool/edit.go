@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/linediff"
 	"github.com/provisionr/provisionr/internal/origin"
@@ -34,19 +35,23 @@ func NewEdit(o *session.Options) *cobra.Command {
 The edit is refused if someone else has changed the object meanwhile. Unless the command succeeds,
 your text is kept in a file whose name is printed.`,
 		Example:           `  provisionr edit pool web`,
-		Args:              cobra.RangeArgs(1, 2),
+		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: object.CompleteObjects(o),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, names, err := object.ParseArgs(args)
-			if err != nil {
-				return err
-			}
-			if len(names) != 1 || !slices.Contains(object.ManifestKinds, r.Name) {
-				return errs.New(errs.Invalid, "cannot edit %s", strings.Join(args, " ")).WithHint("name one object among: %s", strings.Join(object.ManifestKinds, ", "))
-			}
-			return runEdit(ctx, c, o.Streams, f, r, names[0])
-		}),
 	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		r, names, err := object.ParseArgs(ctx, target.NewResolver(c, cmd), args)
+		if err == nil && target.Selects(cmd) {
+			names, err = r.Select(ctx, c, cmd, names)
+		}
+		if err != nil {
+			return err
+		}
+		if len(names) != 1 || !slices.Contains(object.ManifestKinds, r.Name) {
+			return errs.New(errs.Invalid, "cannot edit %s", strings.Join(args, " ")).WithHint("name one object among: %s", strings.Join(object.ManifestKinds, ", "))
+		}
+		return runEdit(ctx, c, o.Streams, f, r, names[0])
+	})
+	cmd.Flags().StringP("selector", "l", "", "the one object with these labels")
 	f.wait.register(cmd)
 	f.text.Register(cmd)
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/plantext"
 )
@@ -43,7 +44,6 @@ unreachable machine counts as a change.`,
 		Example: `  provisionr plan -f examples/web.yaml
   provisionr plan --machines -f examples/web.yaml
   provisionr plan --machines web`,
-		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -69,7 +69,7 @@ unreachable machine counts as a change.`,
 	cmd.Flags().BoolVar(&f.machines, "machines", false, "show what would change on each machine")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long to wait for each machine")
 	f.output.Register(cmd, "text", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
 }
 
 func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFlags, objects []*provisionrv1.Object) error {

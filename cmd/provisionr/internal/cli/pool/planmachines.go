@@ -2,7 +2,6 @@ package pool
 
 import (
 	"context"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -17,7 +16,7 @@ import (
 // runPlanMachines asks machines how they differ from their desired state, or from the given objects.
 func runPlanMachines(ctx context.Context, c *session.Client, s render.Streams, f planFlags, objects []*provisionrv1.Object, pool string) error {
 	response, err := c.Manifests.PlanMachines(ctx, &provisionrv1.PlanMachinesRequest{
-		Objects: objects, Pool: strings.TrimPrefix(pool, "pool/"), Timeout: durationpb.New(f.timeout),
+		Objects: objects, Pool: pool, Timeout: durationpb.New(f.timeout),
 	})
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -27,51 +30,41 @@ fails on a machine, the rollout halts and the remaining machines stay unchanged.
 	return c
 }
 
-// poolOrAll reads the one argument of a command that takes a pool or --all.
-func poolOrAll(all bool, args []string) (string, error) {
-	switch {
-	case all && len(args) > 0:
-		return "", errs.New(errs.Invalid, "cannot combine a pool name with --all").WithHint("use one or the other")
-	case all:
-		return "", nil
-	case len(args) == 0:
-		return "", errs.New(errs.Invalid, "no pool is given").WithHint("pass a pool name or --all")
-	}
-	return args[0], nil
-}
-
-// newSteerCommand builds a command that controls one pool's rollout. If all is not nil, the command also accepts --all.
+// newSteerCommand builds a command that controls the rollout of each of its pools. If all is not nil, the command also accepts --all.
 func newSteerCommand(o *session.Options, use, short, long string, all *bool, steer func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long, Args: cobra.MaximumNArgs(1), ValidArgsFunction: object.CompleteNames(o, "pools"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			pool, err := poolOrAll(all != nil && *all, args)
+		Use: use, Short: short, Long: long, ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := steer(ctx, c, strings.Join(args, ""))
 			if err != nil {
 				return err
 			}
-			return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
-				r, err := steer(ctx, c, pool)
-				if err != nil {
-					return err
-				}
-				return f.Message(o.Streams.Out, r, func() { fmt.Fprintln(o.Streams.Out, render.Clean(r.GetMessage())) })
-			})(cmd, args)
-		},
-	}
-	if all == nil {
-		cmd.Args = cobra.ExactArgs(1)
-	} else {
-		cmd.Flags().BoolVar(all, "all", false, "apply to all pools")
+			return f.Message(o.Streams.Out, r, func() { fmt.Fprintln(o.Streams.Out, render.Clean(r.GetMessage())) })
+		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")
+	run := target.Verb{Kind: target.Pool, Takes: target.Each, Optional: all != nil}.Bind(o, cmd).RunE
+	if all == nil {
+		return cmd
+	}
+	cmd.Flags().BoolVar(all, "all", false, "apply to all pools")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch named := len(args) > 0 || target.Selects(cmd); {
+		case *all && named:
+			return errs.New(errs.Invalid, "cannot combine a pool name with --all").WithHint("use one or the other")
+		case !*all && !named:
+			return usage.Missing(cmd, "POOL or --all")
+		}
+		return run(cmd, args)
+	}
 	return cmd
 }
 
 func newRolloutPause(o *session.Options) *cobra.Command {
 	var all bool
 	var reason string
-	cmd := newSteerCommand(o, "pause POOL | pause --all", "Stop interrupting healthy machines",
+	cmd := newSteerCommand(o, "pause POOL... | pause --all", "Stop interrupting healthy machines",
 		`Stop interrupting healthy machines until "rollout resume".
 
 Turns in progress finish, and failed machines are still repaired. A pause with --all is independent
@@ -85,7 +78,7 @@ of the pauses of individual pools: resume each separately.`, &all,
 
 func newRolloutResume(o *session.Options) *cobra.Command {
 	var all bool
-	return newSteerCommand(o, "resume POOL | resume --all", "Continue a paused, halted or waiting rollout",
+	return newSteerCommand(o, "resume POOL... | resume --all", "Continue a paused, halted or waiting rollout",
 		`End a pause, retry a halted rollout, or approve a rollout that is waiting after its first wave.`, &all,
 		func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error) {
 			return c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, RequestId: session.RequestID()})
@@ -94,7 +87,7 @@ func newRolloutResume(o *session.Options) *cobra.Command {
 
 func newRolloutAbort(o *session.Options) *cobra.Command {
 	var reason string
-	cmd := newSteerCommand(o, "abort POOL", "Halt a rollout",
+	cmd := newSteerCommand(o, "abort POOL...", "Halt a rollout",
 		`Halt a rollout. Machines that have not received the change stay as they are.
 
 Machines that already have the change keep it. Use "rollout undo" to revert them.`, nil,
@@ -107,7 +100,7 @@ Machines that already have the change keep it. Use "rollout undo" to revert them
 
 func newRolloutImage(o *session.Options) *cobra.Command {
 	var id, provider string
-	cmd := newSteerCommand(o, "image POOL", "Give a pool's new machines the newest image",
+	cmd := newSteerCommand(o, "image POOL...", "Give a pool's new machines the newest image",
 		`Give a pool's new machines the image that its selector resolves to now.
 
 A pool keeps the image of its first machine when the vendor publishes another. This command replaces

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/plantext"
@@ -25,7 +26,6 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:               "history POOL",
 		Short:             "List a pool's generations: who changed what, when, and whether it was proven",
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			r, err := c.Rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: args[0]})
@@ -38,7 +38,7 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
 
 func revisionView() render.View {
@@ -79,7 +79,6 @@ The command shows the plan and asks for confirmation. It does not edit your mani
 too, or the next apply brings the change back.`,
 		Example: `  provisionr rollout undo web
   provisionr rollout undo web --to 7`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			plan, err := c.Rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: to, DryRun: true})
@@ -113,7 +112,7 @@ too, or the next apply brings the change back.`,
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
 	bound.register(cmd)
 	text.Register(cmd)
-	return cmd
+	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
 
 // NewDiff returns the command `diff`.
@@ -131,7 +130,6 @@ List generations with "provisionr rollout history POOL".
 
 With -f, compare a manifest with the cluster as "provisionr plan" does. The exit code is then 2 if
 they differ.`,
-		Args:              cobra.MaximumNArgs(3),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -148,6 +146,9 @@ they differ.`,
 			})(cmd, args)
 		}
 		var between [2]uint64
+		if len(args) > 1+len(between) {
+			return errs.New(errs.Invalid, "cannot compare more than two generations").WithHint("for example provisionr diff %s 3 5", args[0])
+		}
 		for i, arg := range args[1:] {
 			n, err := strconv.ParseUint(arg, 10, 64)
 			if err != nil || n == 0 {
@@ -167,5 +168,5 @@ they differ.`,
 	manifest.register(cmd)
 	text.Register(cmd)
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Pool, Optional: true, Count: target.Leading}.Bind(o, cmd)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
 )
@@ -24,30 +26,32 @@ func newRolloutStatus(o *session.Options) *cobra.Command {
 	var wait bool
 	var bound waitFlags
 	cmd := &cobra.Command{
-		Use:   "status [POOL]",
+		Use:   "status [POOL...]",
 		Short: "Show a rollout's progress and what is blocking it",
 		Long: `Show the progress of a pool's rollout, what it is waiting for, what happens next, and the commands
-you can use to intervene. Without a pool, list all rollouts.
+you can use to intervene. With several pools or none, list their rollouts.
 
 With --wait, follow the current generation until it is proven on all machines. The exit code is 1 if
 it is halted, rolled back or superseded.`,
-		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if len(args) == 0 {
+			if len(args) != 1 {
 				r, err := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
 				if err != nil {
 					return err
 				}
+				rollouts := slices.DeleteFunc(r.GetRollouts(), func(r *provisionrv1.RolloutStatus) bool {
+					return len(args) > 0 && !slices.Contains(args, r.GetPool())
+				})
 				if wait {
 					var pools []string
-					for _, p := range r.GetRollouts() {
+					for _, p := range rollouts {
 						pools = append(pools, p.GetPool())
 					}
 					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools, false)...)
 				}
 				v := rolloutView()
-				v.Items = render.Messages(r.GetRollouts())
+				v.Items = render.Messages(rollouts)
 				return v.Print(o.Streams, f)
 			}
 			if wait {
@@ -62,9 +66,10 @@ it is halted, rolled back or superseded.`,
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
+	usage.Renamed(cmd, "follow", "wait")
 	bound.register(cmd)
 	render.RegisterFull(cmd, new(bool))
-	return cmd
+	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
 
 func rolloutView() render.View {

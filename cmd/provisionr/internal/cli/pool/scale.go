@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 )
@@ -36,7 +37,6 @@ what would be lost and asks for confirmation.
 
 In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
 spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
-		Args: cobra.ExactArgs(2),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		n, err := strconv.ParseUint(args[1], 10, 32)
@@ -64,8 +64,10 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	bound.register(cmd)
 	text.Register(cmd)
-	return cmd
+	return target.Verb{Kind: target.Pool, Count: allButLast, Then: 1}.Bind(o, cmd)
 }
+
+func allButLast(_ context.Context, _ *target.Resolver, args []string) int { return len(args) - 1 }
 
 // refusalTimeout is short, because more machines may be needed urgently while a provider is slow.
 const refusalTimeout = 5 * time.Second

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
@@ -57,7 +58,7 @@ In a pool of more than ten, machines with equal results share a row.`,
 	render.RegisterFull(cmd, &f.full)
 	cmd.Flags().BoolVar(&f.cached, "cached", false, "show the last reported results instead of rerunning the proofs")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the machines")
-	return cmd
+	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
 
 // matrix prints a pool's proofs.

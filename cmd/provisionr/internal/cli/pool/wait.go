@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/progress"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
@@ -48,17 +49,17 @@ timeout, or if a pool's change is halted, rolled back or superseded meanwhile.`,
   provisionr wait run/backup-7 --for 'state in (succeeded,failed)'`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: object.CompleteObjects(o),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, names, err := object.ParseArgs(args)
-			if err != nil {
-				return err
-			}
-			if !slices.Contains(object.WatchedKinds, r.Name) {
-				return errs.New(errs.Invalid, "cannot wait for %s", r.Name).WithHint("use one of: %s", strings.Join(object.WatchedKinds, ", "))
-			}
-			return runWait(ctx, c, o.Streams, f, r, names)
-		}),
 	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		r, names, err := object.ParseArgs(ctx, target.NewResolver(c, cmd), args)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(object.WatchedKinds, r.Name) {
+			return errs.New(errs.Invalid, "cannot wait for %s", r.Name).WithHint("use one of: %s", strings.Join(object.WatchedKinds, ", "))
+		}
+		return runWait(ctx, c, o.Streams, f, r, names)
+	})
 	f.selection.RegisterSelectors(cmd)
 	f.wait.register(cmd)
 	render.RegisterFull(cmd, new(bool))

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -27,10 +28,9 @@ is proven. If the machine is not healthy, the output ends with commands to try.
 
 A deleted machine can be explained by its ID for an hour.`,
 		Example:           `  provisionr why web-2`,
-		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: strings.TrimPrefix(args[0], "machine/")})
+			r, err := c.Machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ A deleted machine can be explained by its ID for an hour.`,
 		}),
 	}
 	f.Register(cmd, "text", "json", "yaml")
-	return cmd
+	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }
 
 func writeExplanation(w io.Writer, r *provisionrv1.MachineExplanation) {

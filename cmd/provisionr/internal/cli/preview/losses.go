@@ -80,27 +80,24 @@ func Refusal(n int) error {
 		WithHint("see the error lines above; nothing was changed")
 }
 
-// ConfirmDeletion prints what goes with objects of a manifest's kind, if there is one, and asks. It fails if the first object cannot be
-// deleted; a later one may be free by its turn.
-func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, text Text, kind string, names []string, question string) error {
-	if kind == "" {
-		return session.Confirm(ctx, s, false, question)
+// ConfirmDeletion prints what goes with objects, and asks unless yes is set. It fails if one cannot be deleted, unless freed says that an
+// earlier deletion will end its use.
+func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, text Text, deletions []*provisionrv1.Deletion,
+	freed func(kind, name string) bool, yes bool, question string) error {
+	if len(deletions) == 0 {
+		return session.Confirm(ctx, s, yes, question)
 	}
-	req := &provisionrv1.PlanRequest{}
-	for _, name := range names {
-		req.Deletions = append(req.Deletions, &provisionrv1.Deletion{Kind: kind, Name: name})
-	}
+	req := &provisionrv1.PlanRequest{Deletions: deletions}
 	changes, err := ShowLosses(ctx, c, s, text, req)
 	if err != nil {
 		return err
 	}
-	for i, change := range changes {
-		if i == 0 && len(change.Errors) > 0 {
+	for _, change := range changes {
+		if len(change.Errors) > 0 && (freed == nil || !freed(change.Kind, change.Name)) {
 			return errs.New(errs.Conflict, "%s", render.Clean(strings.Join(change.Errors, "; ")))
 		}
-		text.list(s.Err, plantext.Warn, "  unless an earlier deletion frees it: ", change.Errors)
 	}
-	if err := session.Confirm(ctx, s, false, question); err != nil || changes == nil {
+	if err := session.Confirm(ctx, s, yes, question); err != nil || yes || changes == nil {
 		return err
 	}
 	return StillPlanned(ctx, c, req, changes)

@@ -64,9 +64,6 @@ func PrintError(w io.Writer, err error) {
 	if errors.As(err, &caused) {
 		WriteFailures(w, caused.failures...)
 	}
-	if strings.HasPrefix(err.Error(), "unknown command") {
-		err = errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("see provisionr --help")
-	}
 	fmt.Fprintf(w, "provisionr: %s\n", strings.TrimSpace(err.Error()))
 	if hint := errs.HintOf(err); hint != "" {
 		fmt.Fprintf(w, "hint: %s\n", hint)

@@ -183,8 +183,11 @@ func RowOf[T proto.Message](row func(T) []any) func(proto.Message) []any {
 	}
 }
 
-// HasName also accepts a machine's ID and FQDN.
+// HasName also accepts a machine's ID, its FQDN, and pool/NAME for its pool.
 func (v View) HasName(m proto.Message, name string) bool {
 	machine, ok := m.(*provisionrv1.Machine)
+	if pool, isPool := strings.CutPrefix(name, "pool/"); ok && isPool {
+		return machine.GetSpec().GetPool() == pool
+	}
 	return v.Name(m) == name || ok && (machine.GetMetadata().GetName() == name || machine.GetSpec().GetFqdn() == name)
 }

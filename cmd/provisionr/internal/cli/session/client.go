@@ -22,6 +22,8 @@ type Options struct {
 	Streams render.Streams
 	Context string
 	Servers []string
+	// running is the connection of the Run in progress, which those inside it share.
+	running *Client
 }
 
 // Client is a connection to the API.
@@ -35,10 +37,15 @@ type Client struct {
 // Run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
 func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
+		if o.running != nil {
+			return o.running.Explain(f(cmd.Context(), o.running, args))
+		}
 		c, err := o.Dial()
 		if err != nil {
 			return err
 		}
+		o.running = c
+		defer func() { o.running = nil }()
 		if err = f(cmd.Context(), c, args); err == nil && len(o.Servers) == 0 {
 			c.refreshServers(cmd.Context())
 		}

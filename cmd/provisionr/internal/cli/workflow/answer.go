@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/runplan"
 )
@@ -17,7 +18,7 @@ import (
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
 	if !approve {
-		use, done, short = "reject RUN --message WHY", "rejected", "Reject a run that is waiting, which ends it"
+		use, done, short = "reject RUN --reason REASON", "rejected", "Reject a run that is waiting, which ends it"
 	}
 	var comment, reviewed string
 	var yes bool
@@ -52,9 +53,10 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().StringVarP(&comment, "message", "m", "", "reason to record with the run")
+	cmd.Flags().StringVarP(&comment, "reason", "m", "", "reason to record with the run")
+	usage.Renamed(cmd, "message", "reason")
 	if approve {
-		cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+		cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 		cmd.Flags().StringVar(&reviewed, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")
 	}
 	return cmd

@@ -145,7 +145,8 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if !yes && render.IsTerminal(o.Streams.In) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
-				if err := preview.ConfirmDeletion(ctx, c, o.Streams, preview.Text{Full: true}, "Workflow", args, question); err != nil {
+				deletions := []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
+				if err := preview.ConfirmDeletion(ctx, c, o.Streams, preview.Text{Full: true}, deletions, nil, false, question); err != nil {
 					return err
 				}
 			}

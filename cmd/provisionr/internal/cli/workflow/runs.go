@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -21,6 +24,7 @@ func newWorkflowRuns(o *session.Options) *cobra.Command {
 		f        render.Output
 		workflow string
 		active   bool
+		since    time.Time
 	)
 	cmd := &cobra.Command{
 		Use: "runs", Short: "List runs, newest first", Args: cobra.NoArgs,
@@ -30,12 +34,13 @@ func newWorkflowRuns(o *session.Options) *cobra.Command {
 				return err
 			}
 			v := object.RunView()
-			v.Items = render.Messages(r.GetRuns())
+			v.Items = render.Messages(slices.DeleteFunc(r.GetRuns(), func(r *provisionrv1.WorkflowRun) bool { return r.GetStarted().AsTime().Before(since) }))
 			return v.Print(o.Streams, f)
 		}),
 	}
 	cmd.Flags().StringVar(&workflow, "workflow", "", "only runs of this workflow")
 	cmd.Flags().BoolVar(&active, "active", false, "only runs that have not ended")
+	usage.Moment(cmd, &since, "since", "only runs that started after")
 	f.Register(cmd)
 	return cmd
 }

@@ -1,0 +1,130 @@
+package object
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// Kind returns the kind with this name or alias, in any case, or the zero Resource.
+func Kind(name string) Resource {
+	name = strings.ToLower(name)
+	for _, r := range resources() {
+		if r.Name == name || slices.Contains(r.Aliases, name) {
+			return r
+		}
+	}
+	return Resource{}
+}
+
+func resourceNames() []string {
+	var names []string
+	for _, r := range resources() {
+		names = append(names, r.Name)
+	}
+	return names
+}
+
+// ParseArgs reads "KIND [NAME...]", "KIND/NAME...", which is what -o name prints, or the bare names of pools or of machines.
+func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Resource, []string, error) {
+	words, err := target.Unfold(args)
+	if err != nil {
+		return Resource{}, nil, err
+	}
+	kind, _, slash := strings.Cut(words[0], "/")
+	r := Kind(kind)
+	switch {
+	case r.Fetch != nil && !slash:
+		words = words[1:]
+	case r.Fetch != nil:
+	case !slash && lookup.Exists(ctx, kind):
+		r = Kind(string(lookup.KindOf(ctx, kind)))
+	default:
+		hint := "use one of: " + strings.Join(resourceNames(), ", ")
+		if meant := text.Nearest(kind, resourceNames()); meant != "" {
+			hint = "did you mean " + meant + "?"
+		}
+		return r, nil, errs.New(errs.Invalid, "unknown kind %q", kind).WithHint("%s", hint)
+	}
+	names, err := r.Names(ctx, lookup, words)
+	return r, names, err
+}
+
+// Names reads names of this kind. Among those of machines, a pool becomes pool/NAME.
+func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []string) ([]string, error) {
+	if r.Name == "machines" {
+		return machineNames(ctx, lookup, words)
+	}
+	names, err := target.Unfold(words)
+	for i, word := range names {
+		kind, name, slash := strings.Cut(word, "/")
+		switch {
+		case r.Name == "disks" && !strings.Contains(name, "/"): // PROVIDER/ID
+		case slash && name != "" && Kind(kind).Name == r.Name:
+			names[i] = name
+		case slash && r.Name != "disks":
+			return nil, errs.New(errs.Invalid, "%q does not name one of the %s", word, r.Name).WithHint("name objects of one kind")
+		}
+		if r.Name == "records" {
+			names[i] = strings.TrimSuffix(names[i], ".") + "."
+		}
+	}
+	return names, err
+}
+
+func machineNames(ctx context.Context, lookup *target.Resolver, words []string) ([]string, error) {
+	targets, err := lookup.Read(ctx, words)
+	var names []string
+	for _, t := range targets {
+		if t.Kind == "" {
+			t.Kind = lookup.KindOf(ctx, t.Name)
+		}
+		names = append(names, t.String())
+	}
+	return names, err
+}
+
+// SelectByName selects an item for each name, which must exist. A pool stands for its machines, and a DNS name for its records.
+func SelectByName(items []proto.Message, v render.View, names []string) ([]proto.Message, error) {
+	var out []proto.Message
+	for _, name := range names {
+		before := len(out)
+		for _, m := range items {
+			if v.HasName(m, name) {
+				if out = append(out, m); !namesSeveral(v, name) {
+					break
+				}
+			}
+		}
+		if len(out) == before {
+			return nil, notFound(items, v, name)
+		}
+	}
+	return out, nil
+}
+
+func namesSeveral(v render.View, name string) bool {
+	return v.Kind == "record" || v.Kind == "machine" && strings.HasPrefix(name, "pool/")
+}
+
+func notFound(items []proto.Message, v render.View, name string) error {
+	var names []string
+	for _, m := range items {
+		names = append(names, v.Name(m))
+	}
+	hint := "`provisionr get " + Kind(v.Kind).Name + "` lists them"
+	if meant := text.Nearest(name, names); meant != "" {
+		hint = "did you mean " + meant + "?"
+	}
+	if v.Kind == "machine" && namesSeveral(v, name) {
+		return errs.New(errs.NotFound, "cannot find a machine in %s", name).WithHint("`provisionr get pools` lists the pools")
+	}
+	return errs.New(errs.NotFound, "cannot find %s %q", v.Kind, name).WithHint("%s", hint)
+}

@@ -1,0 +1,158 @@
+package pool
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// deletable is a kind that can be deleted.
+type deletable struct {
+	kind, short string
+	// question is asked about one object. loss is said of several.
+	question, loss string
+}
+
+// deletables are in the order of deletion: a kind comes before those that it uses.
+var deletables = []deletable{
+	{"machine", "Delete machines; their pools replace them",
+		"delete machine %s at once, and lose its data, except on kept disks?", "at once, with all data that is not on kept disks"},
+	{"record", "Delete static DNS records, by their full name", "delete all records of %s?", ""},
+	{"workflow", "Delete workflows; their runs continue and stay in the history", "delete workflow %s, with its triggers?", "with all triggers"},
+	{"vpn-peer", "Remove devices from their VPN", "remove device %s? It loses its access to the VPN, and its address.", "ending all access to the VPN"},
+	{"pool", "Delete pools with all their machines", "delete pool %s and all its machines?", "with all machines"},
+	{"vpn", "Delete VPNs that no pool or device uses", "delete vpn %s?", ""},
+	{"zone", "Delete zones that no pool uses", "delete zone %s?", ""},
+	{"network", "Delete networks that no pool uses", "delete network %s?", ""},
+	{"disk", `Delete kept disks, named PROVIDER/ID as "provisionr get disks" lists them`, "permanently delete disk %s and its data?", "with all data"},
+	{"provider", "Delete providers that nothing uses, with their firewall groups", "delete provider %s?", ""},
+	{"secret", "Delete secrets that nothing refers to", "delete secret %s? Its value cannot be recovered.", "beyond recovery"},
+	{"token", "Revoke tokens", "revoke token %s? Everything that uses it loses access at once.", "ending all access at once"},
+	{"user", "Delete users", "delete user %s?", ""},
+}
+
+// rank returns the place of a kind, in any spelling, among the deletables, or -1.
+func rank(kind string) int {
+	return slices.IndexFunc(deletables, func(d deletable) bool { return d.kind+"s" == object.Kind(kind).Name })
+}
+
+// doomed is an object to delete.
+type doomed struct{ kind, name string }
+
+func (d doomed) String() string { return d.kind + "/" + d.name }
+
+// manifestKind returns the kind as manifests spell it, or "" if they cannot declare it. Only those kinds have a plan.
+func manifestKind(kind string) string {
+	for _, spelt := range spec.Kinds() {
+		if strings.EqualFold(spelt, strings.ReplaceAll(kind, "-", "")) {
+			return spelt
+		}
+	}
+	return ""
+}
+
+func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool) (err error) {
+	id := session.RequestID()
+	switch infra := (&provisionrv1.DeleteInfraRequest{Kind: d.kind + "s", Name: d.name, RequestId: id, Abandon: abandon}); d.kind {
+	case "machine":
+		_, err = c.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: d.name, RequestId: id})
+	case "record":
+		var request *provisionrv1.DeleteRecordRequest
+		if request, err = staticRecord(ctx, c, d.name); err == nil {
+			_, err = c.Infra.DeleteRecord(ctx, request)
+		}
+	case "workflow":
+		_, err = c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: d.name, RequestId: id})
+	case "vpn", "vpn-peer":
+		_, err = c.Vpns.DeleteVpn(ctx, infra)
+	case "pool":
+		_, err = c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: d.name, RequestId: id})
+	case "secret":
+		_, err = c.Secrets.DeleteSecret(ctx, &provisionrv1.DeleteSecretRequest{Name: d.name, RequestId: id})
+	case "token":
+		_, err = c.Access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: d.name, RequestId: id})
+	case "user":
+		_, err = c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: d.name})
+	default:
+		_, err = c.Infra.DeleteInfra(ctx, infra)
+	}
+	return err
+}
+
+// staticRecord finds the zone that declares a name, which ends in a dot.
+func staticRecord(ctx context.Context, c *session.Client, name string) (*provisionrv1.DeleteRecordRequest, error) {
+	zones, err := c.Infra.ListZones(ctx, &provisionrv1.ListInfraRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for _, z := range zones.GetZones() {
+		for _, r := range z.GetSpec().GetRecords() {
+			if name == strings.TrimPrefix(r.GetName()+"."+z.GetSpec().GetDomain()+".", "@.") {
+				return &provisionrv1.DeleteRecordRequest{Zone: z.GetMetadata().GetName(), Name: r.GetName(), RequestId: session.RequestID()}, nil
+			}
+		}
+	}
+	return nil, errs.New(errs.NotFound, "cannot delete %s: no zone declares it in spec.records", name).
+		WithHint("give the full name, as `provisionr get records` shows it; the records of machines and pools go with them")
+}
+
+// userKinds lists, for each kind that can be in use, the kinds whose objects tell of that.
+var userKinds = map[string][]string{
+	"vpn": {"pool", "vpn-peer"}, "zone": {"pool"}, "network": {"pool"}, "provider": {"pool", "network"},
+	"secret": {"secret"},
+}
+
+// usersOf returns the objects that use each of the doomed. The servers have the last word, but name only the first user, and only in a
+// sentence.
+func usersOf(ctx context.Context, c *session.Client, all []doomed) (map[doomed][]doomed, error) {
+	users, listed := map[doomed][]doomed{}, map[string]bool{}
+	for _, d := range all {
+		for _, kind := range userKinds[d.kind] {
+			if listed[kind] {
+				continue
+			}
+			listed[kind] = true
+			items, err := object.Kind(kind).Fetch(ctx, c, "", false)
+			if err != nil {
+				return nil, err
+			}
+			for _, m := range items {
+				addUses(users, doomed{kind, object.Kind(kind).View().Name(m)}, m)
+			}
+		}
+	}
+	return users, nil
+}
+
+func addUses(users map[doomed][]doomed, self doomed, m proto.Message) {
+	uses := func(kind, name string) { users[doomed{kind, name}] = append(users[doomed{kind, name}], self) }
+	switch m := m.(type) {
+	case *provisionrv1.Pool:
+		uses("zone", m.GetSpec().GetZone())
+		uses("vpn", m.GetSpec().GetVpn().GetName())
+		for _, provider := range spec.Providers(m.GetSpec()) {
+			uses("provider", provider)
+			uses("network", spec.At(m.GetSpec(), provider).GetNetwork())
+		}
+		for _, at := range m.GetStatus().GetPlaces() {
+			uses("provider", at.GetProvider())
+			uses("network", at.GetNetwork())
+		}
+	case *provisionrv1.VpnPeer:
+		uses("vpn", m.GetSpec().GetVpn())
+	case *provisionrv1.Network:
+		uses("provider", m.GetSpec().GetProvider())
+	case *provisionrv1.SecretInfo:
+		for _, pool := range m.GetPools() {
+			users[self] = append(users[self], doomed{"pool", pool})
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package target
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// Hint adds what was probably meant to a command's error, if that is about its only target, which does not exist.
+func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err error) error {
+	if len(names) != 1 || names[0] == All || !errs.Is(errs.FromRPC(err), errs.NotFound) {
+		return err
+	}
+	name, isPool := strings.CutPrefix(names[0], "pool/")
+	if isPool {
+		kind = Pool
+	}
+	if exists := kind == Pool && r.pool(ctx, name) != nil || kind == Machine && r.machine(ctx, name) != nil; exists || r.failure != nil {
+		return err
+	}
+	if hint := r.meant(ctx, kind, name); hint != "" {
+		return errs.New(errs.NotFound, "%s", errs.FromRPC(err)).WithHint("%s", hint)
+	}
+	if err = errs.FromRPC(err); errs.HintOf(err) != "" {
+		return err
+	}
+	return errs.New(errs.NotFound, "%s", err).WithHint("`provisionr get %ss` lists them", kind)
+}
+
+// notFound is the error for a name that the resolver has not found, or the failure that kept it from looking.
+func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
+	if r.failure != nil {
+		return r.failure
+	}
+	return r.Hint(ctx, kind, []string{name}, errs.New(errs.NotFound, "cannot find %s %q", kind, name))
+}
+
+func (r *Resolver) meant(ctx context.Context, kind Kind, name string) string {
+	if kind == Pool {
+		name = strings.TrimPrefix(name, "machine/")
+		if m := r.machine(ctx, name); m != nil {
+			return fmt.Sprintf("%s is a machine, and this takes a pool: did you mean pool/%s?", name, m.GetSpec().GetPool())
+		}
+	}
+	var pools []string
+	listed, _ := r.listPools(ctx) // Without them there is no hint.
+	for _, p := range listed {
+		pools = append(pools, p.GetMetadata().GetName())
+	}
+	pool := poolOf(name)
+	if kind == Pool || pool == "" {
+		if meant := text.Nearest(name, pools); meant != "" {
+			return "did you mean pool/" + meant + "?"
+		}
+		return ""
+	}
+	if r.pool(ctx, pool) != nil {
+		if machines, _ := r.expand(ctx, Name{Pool, pool}); len(machines) > 0 {
+			return fmt.Sprintf("pool %s has %s", pool, fold.Brief(machines, text.MaxNamed))
+		}
+	} else if meant := text.Nearest(pool, pools); meant != "" {
+		return "did you mean " + meant + name[len(pool):] + "?"
+	}
+	return ""
+}

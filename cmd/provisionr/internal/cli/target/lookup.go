@@ -1,0 +1,133 @@
+package target
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Resolver looks names up for one run of a command. It lists the pools once, and the machines only of pools that are named.
+type Resolver struct {
+	client   *session.Client
+	cmd      *cobra.Command
+	pools    *provisionrv1.ListPoolsResponse
+	failure  error
+	machines map[string][]*provisionrv1.Machine
+	// bySlot holds the machines that have been listed or found.
+	bySlot map[string]*provisionrv1.Machine
+}
+
+// NewResolver returns the resolver for a command that has --selector.
+func NewResolver(c *session.Client, cmd *cobra.Command) *Resolver {
+	return &Resolver{client: c, cmd: cmd, machines: map[string][]*provisionrv1.Machine{}, bySlot: map[string]*provisionrv1.Machine{}}
+}
+
+func (r *Resolver) listPools(ctx context.Context) ([]*provisionrv1.Pool, error) {
+	if r.pools == nil && r.failure == nil {
+		r.pools, r.failure = r.client.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+	}
+	return r.pools.GetPools(), r.failure
+}
+
+// pool returns nil also if the pools cannot be listed, which notFound reports.
+func (r *Resolver) pool(ctx context.Context, name string) *provisionrv1.Pool {
+	pools, _ := r.listPools(ctx)
+	if i := slices.IndexFunc(pools, func(p *provisionrv1.Pool) bool { return p.GetMetadata().GetName() == name }); i >= 0 {
+		return pools[i]
+	}
+	return nil
+}
+
+func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1.Machine, error) {
+	if _, listed := r.machines[pool]; !listed {
+		list, err := r.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
+		if err != nil {
+			r.failure = err
+			return nil, err
+		}
+		r.machines[pool] = render.SortedMachines(list.GetMachines())
+		for _, m := range list.GetMachines() {
+			r.bySlot[findings.Name(m)] = m
+		}
+	}
+	return r.machines[pool], nil
+}
+
+// fewLookups is how many machines are fetched one by one, before their pools are listed instead.
+const fewLookups = 8
+
+// machine finds a machine by its name, ID or FQDN, or returns nil.
+func (r *Resolver) machine(ctx context.Context, name string) *provisionrv1.Machine {
+	if pool := poolOf(name); len(r.bySlot) >= fewLookups && r.pool(ctx, pool) != nil {
+		_, _ = r.machinesOf(ctx, pool) // notFound reports a failure.
+		return r.bySlot[name]
+	}
+	if r.bySlot[name] == nil && machineLike(name) {
+		m, err := r.client.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+		if err == nil {
+			r.bySlot[name] = m
+		} else if !errs.Is(err, errs.NotFound) && !errs.Is(err, errs.Denied) {
+			r.failure = err
+		}
+	}
+	return r.bySlot[name]
+}
+
+// KindOf says what a bare name is: a pool only if there is one, and no machine, of that name.
+func (r *Resolver) KindOf(ctx context.Context, name string) Kind {
+	if r.machine(ctx, name) == nil && r.pool(ctx, name) != nil && r.failure == nil {
+		return Pool
+	}
+	return Machine
+}
+
+// Exists reports whether a bare name is a pool's or a machine's.
+func (r *Resolver) Exists(ctx context.Context, name string) bool {
+	return r.machine(ctx, name) != nil || r.pool(ctx, name) != nil
+}
+
+func (r *Resolver) isTarget(ctx context.Context, word string) bool {
+	names, err := Parse([]string{word}, "")
+	return err == nil && (names[0].Kind != "" || poolOf(names[0].Name) != "" && r.machine(ctx, names[0].Name) != nil)
+}
+
+// poolOf returns the pool in a name such as web-1, or "".
+func poolOf(name string) string {
+	if prefix, number := fold.Split(name); number >= 0 {
+		return strings.TrimSuffix(prefix, "-")
+	}
+	return ""
+}
+
+// machineLike reports whether a name has the form of a slot, an FQDN or an ID.
+func machineLike(name string) bool {
+	return poolOf(name) != "" || strings.Contains(name, ".") || strings.HasPrefix(name, "m-")
+}
+
+// Machines returns the machines in the argument of a [Joined] verb, sorted.
+func Machines(ctx context.Context, c *session.Client, joined string) ([]*provisionrv1.Machine, error) {
+	r := NewResolver(c, nil)
+	found := map[string]*provisionrv1.Machine{}
+	for name := range strings.SplitSeq(joined, ",") {
+		var machines []*provisionrv1.Machine
+		if _, pool, isPool := strings.Cut(name, "/"); isPool || name == All {
+			machines, _ = r.machinesOf(ctx, pool) // The resolver keeps the failure.
+		} else if m := r.machine(ctx, name); m != nil {
+			machines = append(machines, m)
+		}
+		for _, m := range machines {
+			found[m.GetMetadata().GetName()] = m
+		}
+	}
+	return render.SortedMachines(slices.Collect(maps.Values(found))), r.failure
+}

@@ -1,0 +1,219 @@
+package target
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/query"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// All stands for every machine.
+const All = "all"
+
+// Name is a target as it was typed. A bare name has no Kind.
+type Name struct {
+	Kind Kind
+	Name string
+}
+
+// String writes a name as the servers' selectors do.
+func (n Name) String() string {
+	if n.Kind == Pool {
+		return "pool/" + n.Name
+	}
+	return n.Name
+}
+
+var kinds = map[string]Kind{"pool": Pool, "pools": Pool, "machine": Machine, "machines": Machine}
+
+// Unfold reads arguments that are names, lists or ranges.
+func Unfold(words []string) ([]string, error) {
+	var all []string
+	for _, word := range words {
+		names, err := fold.Unfold(word)
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "cannot read %q: %w", word, err).WithHint("write names as in web-1, web-1,db-2 or web-[1-3,7]")
+		}
+		all = append(all, names...)
+	}
+	return all, nil
+}
+
+// Parse reads targets, and gives the kind to those that name none.
+func Parse(words []string, kind Kind) ([]Name, error) {
+	items, err := Unfold(words)
+	var names []Name
+	for _, item := range items {
+		n := Name{kind, item}
+		if prefix, name, slash := strings.Cut(item, "/"); slash {
+			if n = (Name{kinds[prefix], name}); n.Kind == "" || name == "" {
+				return nil, errs.New(errs.Invalid, "%q names neither a pool nor a machine", item).WithHint("write NAME, pool/NAME or machine/NAME")
+			}
+		}
+		names = append(names, n)
+	}
+	return names, err
+}
+
+// Read parses a command's targets, with the kind that may lead them, as in "pool web".
+func (r *Resolver) Read(ctx context.Context, words []string) ([]Name, error) {
+	kind := r.kindWord(ctx, words)
+	if kind != "" {
+		words = words[1:]
+	}
+	return Parse(words, kind)
+}
+
+func (r *Resolver) kindWord(ctx context.Context, words []string) Kind {
+	if len(words) == 0 || kinds[words[0]] == "" || r.pool(ctx, words[0]) != nil {
+		return ""
+	}
+	if len(words) == 1 && !Selects(r.cmd) {
+		return ""
+	}
+	return kinds[words[0]]
+}
+
+// Resolve returns the names that words and --selector stand for, each once. With both, the selector narrows the words.
+//
+// All names of a list must exist, so that a slip stops a command before its first target. A single name is left to the command,
+// unless the verb is Checked.
+func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]string, error) {
+	targets, err := r.Read(ctx, words)
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range targets {
+		if targets[i], err = v.classify(ctx, r, t); err != nil {
+			return nil, err
+		}
+	}
+	if len(targets) > 1 || Selects(r.cmd) || v.Checked {
+		if targets, err = r.narrow(ctx, targets); err != nil {
+			return nil, err
+		}
+	}
+	var names []string
+	for _, t := range targets {
+		switch {
+		case v.Kind == Pool:
+			names = append(names, t.Name)
+		case v.Takes == Joined || t.Kind == Machine:
+			names = append(names, t.String())
+		default:
+			machines, err := r.expand(ctx, t)
+			if err != nil {
+				return nil, err
+			}
+			names = append(names, machines...)
+		}
+	}
+	seen := map[string]bool{}
+	names = slices.DeleteFunc(names, func(name string) bool { was := seen[name]; seen[name] = true; return was })
+	verb := strings.TrimPrefix(r.cmd.CommandPath(), r.cmd.Root().Name()+" ")
+	switch {
+	case len(names) == 0:
+		return nil, errs.New(errs.NotFound, "cannot run %s: no %s matches", verb, v.Kind).WithHint("`provisionr get %ss` lists them", v.Kind)
+	case len(names) > 1 && v.Takes == One:
+		return nil, errs.New(errs.Invalid, "cannot run %s on %s: it takes one", verb, Describe(v.Kind, names)).WithHint("name one, such as %s", names[0])
+	}
+	return names, nil
+}
+
+// classify gives a target its kind. A name that is both a pool's and a machine's is of the verb's kind. [All] has none.
+func (v Verb) classify(ctx context.Context, r *Resolver, t Name) (Name, error) {
+	switch {
+	case v.Kind == Pool && t.Kind == Machine:
+		return t, r.notFound(ctx, Pool, "machine/"+t.Name)
+	case v.Kind == Pool:
+		return Name{Pool, t.Name}, nil
+	case t.Kind == Machine && t.Name == All:
+		return t, r.notFound(ctx, Machine, All)
+	case t.Kind != "":
+		return t, nil
+	case t.Name == All && v.Disrupts:
+		return t, errs.New(errs.Invalid, "cannot do this to all machines").WithHint("name machines or pools, or use --selector")
+	case t.Name == All:
+		return t, nil
+	}
+	if t.Kind = r.KindOf(ctx, t.Name); t.Kind == Pool && v.Disrupts {
+		return t, errs.New(errs.NotFound, "cannot find machine %q: that is a pool", t.Name).WithHint("for all its machines, write pool/%s", t.Name)
+	}
+	return t, nil
+}
+
+// narrow checks that targets exist, and keeps those that the selector matches. No targets, or All, stand for the pools that it matches.
+func (r *Resolver) narrow(ctx context.Context, targets []Name) ([]Name, error) {
+	selector, err := Selector(r.cmd, &provisionrv1.Pool{})
+	if err != nil {
+		return nil, err
+	}
+	pools, err := r.listPools(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var kept []Name
+	everything := len(targets) == 0
+	for _, t := range targets {
+		pool := t.Name
+		switch t.Kind {
+		case "":
+			everything = true
+			continue
+		case Machine:
+			pool = r.machine(ctx, t.Name).GetSpec().GetPool()
+		}
+		if p := r.pool(ctx, pool); p == nil {
+			return nil, r.notFound(ctx, t.Kind, t.Name)
+		} else if selector.Matches(p) {
+			kept = append(kept, t)
+		}
+	}
+	if everything {
+		kept = nil
+		for _, p := range pools {
+			if selector.Matches(p) && p.GetMetadata().GetDeleted() == nil {
+				kept = append(kept, Name{Pool, p.GetMetadata().GetName()})
+			}
+		}
+	}
+	if len(kept) == 0 && Selects(r.cmd) {
+		return nil, errs.New(errs.NotFound, "nothing matches the selector %q", r.cmd.Flag("selector").Value).
+			WithHint("`provisionr get pools -o manifest` shows the labels")
+	}
+	return kept, nil
+}
+
+// Selector returns a command's --selector for objects like the example. It refuses to be empty.
+func Selector(cmd *cobra.Command, example proto.Message) (query.Selector, error) {
+	labels, _ := cmd.Flags().GetString("selector") // Without the flag, everything matches.
+	if Selects(cmd) && strings.TrimSpace(labels) == "" {
+		return query.Selector{}, errs.New(errs.Invalid, "cannot use --selector: it is empty").WithHint("give labels, such as env=prod, or leave it out")
+	}
+	return query.NewSelector(example.ProtoReflect().Descriptor(), labels, "")
+}
+
+// expand returns the machines of a pool, or of all pools.
+func (r *Resolver) expand(ctx context.Context, t Name) ([]string, error) {
+	if t.Kind == "" {
+		t.Name = ""
+	} else if r.pool(ctx, t.Name) == nil {
+		return nil, r.notFound(ctx, Pool, t.Name)
+	}
+	machines, err := r.machinesOf(ctx, t.Name)
+	var names []string
+	for _, m := range machines {
+		if m.GetMetadata().GetDeleted() == nil {
+			names = append(names, findings.Name(m))
+		}
+	}
+	return names, err
+}

@@ -1,0 +1,195 @@
+// Package target is the one way to name pools and machines on the command line: NAME, pool/NAME, machine/NAME or KIND NAME; several of
+// them as arguments, with commas, or as big-[1-3]; and --selector.
+//
+// Nothing that is empty means everything: an empty name, an empty selector, and a selector or pool that matches nothing are errors.
+package target
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+)
+
+// Kind is what a verb acts on.
+type Kind string
+
+// The kinds, spelt as in pool/NAME.
+const (
+	Pool    Kind = "pool"
+	Machine Kind = "machine"
+)
+
+// Takes says how a command's RunE gets its targets, which come before its other arguments.
+type Takes int
+
+const (
+	// One passes a name, and refuses several.
+	One Takes = iota
+	// Several passes all names.
+	Several
+	// Each calls RunE for each name.
+	Each
+	// Joined passes one argument for [Selectors], and leaves it to the servers to expand pools.
+	Joined
+)
+
+// Annotation marks the commands that are bound to a Verb.
+const Annotation = "targets"
+
+// Verb describes the targets of a command.
+type Verb struct {
+	Kind  Kind
+	Takes Takes
+	// Optional runs the command without arguments if it has no targets.
+	Optional bool
+	// Disrupts refuses `all`, and a pool's bare name for its machines: either may be a slip. Each then stops at the first failure.
+	Disrupts bool
+	// Checked makes sure that even a single target exists.
+	Checked bool
+	// Ask returns an error to stop the command before its first target.
+	Ask func(ctx context.Context, c *session.Client, names []string) error
+	// Count returns how many of the arguments are targets. Default: all.
+	Count func(ctx context.Context, r *Resolver, args []string) int
+	// Then is the number of other arguments that the command requires.
+	Then int
+}
+
+// Register adds --selector to a command that calls [Verb.Resolve] itself.
+func (v Verb) Register(cmd *cobra.Command) {
+	short, help := "l", "the pools with these labels, such as env=prod,tier!=db"
+	if cmd.Flags().ShorthandLookup(short) != nil {
+		short = ""
+	}
+	if v.Kind == Machine {
+		help = "the machines of " + help
+	}
+	cmd.Flags().StringP("selector", short, "", help)
+	cmd.Annotations = map[string]string{Annotation: string(v.Kind)}
+}
+
+// Bind makes a finished command read its targets, and returns it.
+func (v Verb) Bind(o *session.Options, cmd *cobra.Command) *cobra.Command {
+	v.Register(cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if v.Optional || Selects(cmd) {
+			return cobra.MinimumNArgs(v.Then)(cmd, args)
+		}
+		return cobra.MinimumNArgs(v.Then+1)(cmd, args)
+	}
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 && !Selects(cmd) {
+			return run(cmd, nil)
+		}
+		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, n := NewResolver(c, cmd), len(args)
+			if v.Count != nil {
+				n = v.Count(ctx, r, args)
+			}
+			names, err := v.Resolve(ctx, r, args[:n])
+			if err == nil && v.Ask != nil {
+				err = v.Ask(ctx, c, names)
+			}
+			switch {
+			case err != nil:
+				return err
+			case v.Takes == Each && len(names) > 1:
+				return v.each(o.Streams, cmd, names, run)
+			case v.Takes == Joined:
+				return r.Hint(ctx, v.Kind, names, run(cmd, slices.Concat([]string{strings.Join(names, ",")}, args[n:])))
+			}
+			return r.Hint(ctx, v.Kind, names, run(cmd, slices.Concat(names, args[n:])))
+		})(cmd, args)
+	}
+	return cmd
+}
+
+// Selects reports whether a command was given --selector.
+func Selects(cmd *cobra.Command) bool { return cmd.Flags().Changed("selector") }
+
+func (v Verb) each(s render.Streams, cmd *cobra.Command, names []string, run func(*cobra.Command, []string) error) error {
+	format, _ := cmd.Flags().GetString("output") // Not every command has it.
+	var failed []string
+	for i, name := range names {
+		if format == "yaml" {
+			fmt.Fprintln(s.Out, "---")
+		}
+		err := run(cmd, []string{name})
+		switch {
+		case err == nil:
+			continue
+		case cmd.Context().Err() != nil, v.Disrupts:
+			fmt.Fprintf(s.Err, "not done: %s\n", fold.Names(names[i:]))
+			return err
+		}
+		if _, printed := errors.AsType[session.Exit](err); !printed {
+			render.PrintError(s.Err, err)
+		}
+		failed = append(failed, name)
+	}
+	if len(failed) > 0 {
+		return errs.New(errs.Conflict, "failed for %d of %d %ss: %s", len(failed), len(names), v.Kind, fold.Names(failed))
+	}
+	return nil
+}
+
+// Describe names targets in a question: "machine web-1", or "3 machines (web-[1-3])".
+func Describe(kind Kind, names []string) string {
+	if len(names) == 1 {
+		return string(kind) + " " + names[0]
+	}
+	return fmt.Sprintf("%d %ss (%s)", len(names), kind, fold.Names(names))
+}
+
+// Selectors splits the argument of a [Joined] verb into the fields selector and selectors of a request. A list leaves the first empty,
+// so that servers which do not know the second refuse it.
+func Selectors(joined string) (one string, several []string) {
+	if strings.Contains(joined, ",") {
+		return "", strings.Split(joined, ",")
+	}
+	return joined, nil
+}
+
+// Unsupported explains the error with which older servers refuse several selectors.
+func Unsupported(several []string, err error) error {
+	if len(several) > 0 && errs.Is(errs.FromRPC(err), errs.Invalid) && strings.Contains(err.Error(), "selector:") {
+		return errs.New(errs.Unsupported, "cannot name several targets: the servers are older than this program").
+			WithHint("name one machine or pool, or upgrade the servers")
+	}
+	return err
+}
+
+// Leading is a [Verb.Count] for targets that other words follow. After the first, a word is a target only if it cannot be anything else:
+// it is pool/NAME or machine/NAME, or names machines that exist.
+func Leading(ctx context.Context, r *Resolver, args []string) int {
+	n := 1
+	if Selects(r.cmd) {
+		n = 0
+	} else if r.kindWord(ctx, args) != "" {
+		n = 2
+	}
+	for n < len(args) && n != r.cmd.ArgsLenAtDash() && r.isTarget(ctx, args[n]) {
+		n++
+	}
+	return n
+}
+
+// BeforeCommand is a [Verb.Count] for targets that a remote command follows, with or without "--". After a single machine or pool/NAME
+// and other words, a "--" is the remote command's, as in "exec web-1 git checkout -- file".
+func BeforeCommand(ctx context.Context, r *Resolver, args []string) int {
+	dash, n := slices.Index(args, "--"), Leading(ctx, r, args)
+	barePool := args[0] != All && !strings.ContainsAny(args[0], "/,[") && !machineLike(args[0])
+	if dash > 0 && (n > 1 || barePool && !Selects(r.cmd)) {
+		return dash
+	}
+	return n
+}

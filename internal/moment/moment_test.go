@@ -1,0 +1,24 @@
+package moment
+
+import (
+	"testing"
+	"time"
+)
+
+func TestParse(t *testing.T) {
+	now := time.Date(2026, 3, 10, 12, 0, 0, 0, time.FixedZone("", 3600))
+	for text, want := range map[string]string{
+		"90m": "03-10 10:30", "2d": "03-08 12:00", "1d12h": "03-09 00:00", "0.5d": "03-10 00:00",
+		"11:15": "03-10 11:15", "23:00:00": "03-09 23:00", "2026-02-01": "02-01 00:00", "2026-02-01 08:30": "02-01 08:30",
+		"2026-02-01T08:30:00Z": "02-01 09:30", "2026-02-01T08:30:00+0000": "02-01 09:30",
+		"": "", "5": "", "-1h": "", "1d5": "", "1d-1h": "", "999999d": "", "yesterday": "", "25:00": "",
+	} {
+		got := ""
+		if at, err := Parse(text, now); err == nil {
+			got = at.In(now.Location()).Format("01-02 15:04")
+		}
+		if got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}

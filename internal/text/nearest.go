@@ -1,0 +1,31 @@
+package text
+
+import "strings"
+
+// Nearest returns the candidate that a person who wrote word most likely meant, or "".
+func Nearest(word string, candidates []string) string {
+	best, bestDistance := "", len(word)/3+1
+	word = Loose(word)
+	for _, c := range candidates {
+		if word == Loose(c) {
+			return c
+		}
+		if d := distance(word, Loose(c)); d <= bestDistance && (best == "" || d < bestDistance) {
+			best, bestDistance = c, d
+		}
+	}
+	return best
+}
+
+// Loose makes min_size, min-size and MinSize the same.
+func Loose(s string) string {
+	return strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(s, "_", ""), "-", ""))
+}
+
+// distance counts edits. Long words are not compared.
+func distance(a, b string) int {
+	if len(a) > 64 || len(b) > 64 {
+		return 64
+	}
+	return Edits(a, b)
+}
