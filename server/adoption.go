@@ -39,11 +39,11 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	p := s.store.Read().Provider(m.GetSpec().GetProvider())
 	if spec.ProviderKind(p) != "static" {
-		return nil, errs.New(errs.Unsupported, "machine %s cannot be adopted: its provider is not static", m.GetMetadata().GetName())
+		return nil, errs.New(errs.Unsupported, "machine %s cannot be adopted: its provider is not static", m.GetSpec().GetSlot())
 	}
 	request := m.GetStatus().GetLaunch()
 	if request == nil {
-		return nil, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetMetadata().GetName())
+		return nil, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetSpec().GetSlot())
 	}
 	join, err := s.ca.MachineToken(request.GetMachineId(), request.GetAttempt())
 	if err != nil {

@@ -38,6 +38,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	var err error
 	s.fleet, err = fleet.New(fleet.Config{
 		Self: s.config.Name, Local: s.hub, Conns: s.conns, Members: s.memberNames, Interval: s.config.Simulation.FleetInterval,
+		NameOf: func(id string) string { return s.store.Read().NameOf(id) },
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ func resolve(m protoreflect.MessageDescriptor, path string) (field, error) {
 		}
 		step := m.Fields().ByJSONName(name)
 		if step == nil {
-			return f, errs.New(errs.Invalid, "there is no field %q", path).WithHint("%s has the fields %s", m.Name(), fieldNames(m))
+			return f, errs.New(errs.Invalid, "there is no field %q", path).WithHint("the fields there are %s", fieldNames(m))
 		}
 		f.steps, m = append(f.steps, step), step.Message()
 		if step.IsMap() {

@@ -69,5 +69,5 @@ func certain(err error) bool {
 	where, why, _ := strings.Cut(err.Error(), ">: ")
 	named := strings.Contains(where, ".Vars.") || strings.Contains(where, ".Params.")
 	return named && strings.HasPrefix(why, "map has no entry") ||
-		strings.Contains(why, "in type tmpl.") || strings.HasPrefix(why, "wrong number of args")
+		strings.Contains(executing.Error(), "in type tmpl.") || strings.HasPrefix(why, "wrong number of args")
 }

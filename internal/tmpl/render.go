@@ -123,7 +123,23 @@ var (
 		return regexp.MustCompile(`^template: ` + name + `:(\d+)(?::(\d+))?: (?s:(.*))$`)
 	})
 	executing = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^executing "[^"]*" at (<.*?>): `) })
+	goType    = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(` in type .+$|(\[\]|map\[string\])?\*?(\btmpl\.\w+|interface \{\})|(\[\]|map\[string\])string`)
+	})
 )
+
+// inWords describes a Go type in an error of text/template to someone who writes a manifest.
+func inWords(goType string) string {
+	switch {
+	case strings.HasPrefix(goType, " in type"):
+		return ""
+	case strings.HasPrefix(goType, "[]"):
+		return "a list"
+	case goType == "interface {}":
+		return "a value"
+	}
+	return "an object"
+}
 
 func positioned(err error) *Error {
 	for _, bound := range []error{errOutput, errSteps, errWork, errDepth, errVariables, ErrBudget, context.Canceled} {
@@ -135,7 +151,7 @@ func positioned(err error) *Error {
 	if m == nil {
 		return &Error{Line: 1, Message: strings.TrimPrefix(err.Error(), "template: "), cause: err}
 	}
-	e := &Error{cause: err, Message: executing().ReplaceAllString(m[3], "$1: ")}
+	e := &Error{cause: err, Message: goType().ReplaceAllStringFunc(executing().ReplaceAllString(m[3], "$1: "), inWords)}
 	e.Line, _ = strconv.Atoi(m[1])
 	if m[2] != "" {
 		column, _ := strconv.Atoi(m[2]) // text/template counts bytes from 0

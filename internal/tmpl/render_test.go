@@ -39,7 +39,8 @@ func TestRender(t *testing.T) {
 func TestErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"a\n{{ .Vars.gone }}":          `line 2:9: <.Vars.gone>: map has no entry for key "gone"`,
-		"{{ .Machine.Nmae }}":          "line 1:12: <.Machine.Nmae>: can't evaluate field Nmae in type tmpl.Machine",
+		"{{ .Machine.Nmae }}":          "line 1:12: <.Machine.Nmae>: can't evaluate field Nmae",
+		"{{ join .Machine `,` }}":      "line 1:4: <join .Machine `,`>: error calling join: join takes a list, not an object",
 		"{{ if }}":                     "line 1: missing value for if",
 		"one\ntwo {{ frobnicate }}":    `line 2: function "frobnicate" not defined`,
 		"{{ index .Pool.Members 7 }}":  "line 1:4: <index .Pool.Members 7>: error calling index: index out of range: 7",

@@ -79,7 +79,7 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	id, network := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
 	address, err := netip.ParseAddr(req.Address)
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "cannot adopt %s: %w", m.GetSpec().GetSlot(), err)
+		return nil, errs.New(errs.Invalid, "cannot adopt %s: %q is not an IP address", m.GetSpec().GetSlot(), req.Address)
 	}
 	address = address.Unmap()
 	n := snapshot.Network(network)

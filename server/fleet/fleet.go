@@ -37,6 +37,8 @@ type Config struct {
 	Conns interface {
 		Conn(ctx context.Context, member string) (*grpc.ClientConn, error)
 	}
+	// NameOf names a machine in errors. Default: by its ID.
+	NameOf func(id string) string
 	// Interval is the polling interval and the timeout of one poll. Default: 1s.
 	Interval time.Duration
 }
@@ -64,6 +66,9 @@ func (f *Fleet) valid(v view) bool { return time.Since(v.at) <= 5*f.config.Inter
 func New(c Config) (*Fleet, error) {
 	if c.Self == "" || c.Members == nil || c.Local == nil || c.Conns == nil {
 		return nil, errs.New(errs.Internal, "cannot gather sessions: a required field of the configuration is missing")
+	}
+	if c.NameOf == nil {
+		c.NameOf = func(id string) string { return id }
 	}
 	if c.Interval == 0 {
 		c.Interval = time.Second
@@ -208,6 +213,7 @@ func (f *Fleet) holder(machineID string) (string, error) {
 	if newest != "" {
 		return newest, nil
 	}
-	return "", errs.New(errs.Unavailable, "the agent of machine %s is not connected", machineID).
-		WithHint("`provisionr describe machine %s` shows why; also check its console", machineID)
+	name := f.config.NameOf(machineID)
+	return "", errs.New(errs.Unavailable, "the agent of machine %s is not connected", name).
+		WithHint("`provisionr describe machine %s` shows why, and `provisionr console %[1]s` its boot console", name)
 }

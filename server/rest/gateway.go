@@ -150,7 +150,7 @@ func requireSize(r *http.Request) error {
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	var request map[string]any
 	if err := json.Unmarshal(body, &request); len(body) > 0 && err != nil {
-		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+		return errs.New(errs.Invalid, "cannot read the request: its body is not a JSON object").WithHint(`for example {"size": 3}`)
 	}
 	if request["size"] != nil {
 		return nil

@@ -54,8 +54,9 @@ func (h *Hub) session(machineID string) (*session, error) {
 	if s := h.find(machineID); s != nil {
 		return s, nil
 	}
-	return nil, errs.New(errs.NotFound, "the agent of machine %s is not connected: it has no session with %s", machineID, h.cfg.Member).
-		WithHint("try again if it is changing servers; `provisionr describe machine %s` shows its state", machineID)
+	name := h.cfg.State.Read().NameOf(machineID)
+	return nil, errs.New(errs.NotFound, "the agent of machine %s is not connected: it has no session with %s", name, h.cfg.Member).
+		WithHint("try again if it is changing servers; `provisionr describe machine %s` shows its state", name)
 }
 
 // all returns the current sessions.

@@ -84,6 +84,9 @@ func (s *Snapshot) MachineNamed(name string) *provisionrv1.Machine {
 	return s.Machine(slot.GetHolder())
 }
 
+// NameOf returns what people call a machine: its slot, or its id if there is no record of it.
+func (s *Snapshot) NameOf(id string) string { return cmp.Or(s.Machine(id).GetSpec().GetSlot(), id) }
+
 // Machines yields all machines by id, gone ones included.
 func (s *Snapshot) Machines() iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, idIndex, nil)

@@ -117,6 +117,7 @@ func (r *reference) command(c *cobra.Command, heading string) {
 	}
 	r.text(cmp.Or(c.Long, c.Short+"."))
 	if slices.Contains(tabled, c.Name()) && c.HasSubCommands() {
+		r.ownFlags(c)
 		r.subcommandTable(c)
 		return
 	}

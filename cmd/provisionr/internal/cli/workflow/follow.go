@@ -149,7 +149,7 @@ func approvalRequest(r *provisionrv1.WorkflowRun) (lines []string) {
 		lines = append(lines, "| "+render.Clean(line))
 	}
 	if name := r.GetMetadata().GetName(); len(lines) > 0 {
-		lines = append(lines, "provisionr workflow approve "+name, "provisionr workflow reject "+name+" --message WHY")
+		lines = append(lines, "provisionr workflow approve "+name, "provisionr workflow reject "+name+" --reason WHY")
 	}
 	return lines
 }

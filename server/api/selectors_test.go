@@ -1,0 +1,80 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestExecOnSeveralSelectors(t *testing.T) {
+	c := newTenants(t)
+	c.running("web", 2)
+	c.agents.exec = func(_ context.Context, _ string, send func(*provisionrv1.ExecResponse) error) error {
+		return send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Exit{}})
+	}
+	team, anywhere := c.dial(c.cert(pki.User, "team")), c.as(operator)
+	for _, test := range []struct {
+		team                      bool
+		selector, selectors, want string
+		refused                   errs.Kind
+	}{
+		{selectors: "web-2 payroll-1", want: "payroll-1 web-2"},
+		{selectors: "web-1 pool/web web-1", want: "web-1 web-2"},
+		{selectors: "web-1 web-9", refused: errs.NotFound},
+		{selector: "all", selectors: "web-1", refused: errs.Invalid},
+		{refused: errs.Invalid},
+		{team: true, selectors: "web-1 web-2", want: "web-1 web-2"},
+		{team: true, selectors: "web-1 payroll-1", refused: errs.Denied},
+		{team: true, selectors: "web-1 all", refused: errs.Denied},
+	} {
+		conn := anywhere
+		if test.team {
+			conn = team
+		}
+		request := &provisionrv1.ExecRequest{Selector: test.selector, Selectors: strings.Fields(test.selectors), Command: []string{"true"}}
+		stream, err := provisionrv1.NewMachineServiceClient(conn).Exec(t.Context(), request)
+		var ran []string
+		for err == nil {
+			var r *provisionrv1.ExecResponse
+			if r, err = stream.Recv(); err == nil {
+				ran = append(ran, r.Machine)
+			}
+		}
+		if slices.Sort(ran); errors.Is(err, io.EOF) {
+			err = nil
+		}
+		if got := strings.Join(ran, " "); got != test.want || errs.KindOf(errs.FromRPC(err)) != test.refused {
+			t.Errorf("%+v: ran on %q: %v", test, got, err)
+		}
+	}
+}
+
+func TestMachinesHaveTheCurrentLabelsOfTheirPool(t *testing.T) {
+	c := newTenants(t)
+	conn := c.as(operator)
+	watch, err := provisionrv1.NewWatchServiceClient(conn).Watch(t.Context(), &provisionrv1.WatchRequest{Kinds: []string{"machines"}, LabelSelector: "env=prod"})
+	c.ok(err)
+	if first, err := watch.Recv(); err != nil || first.GetBookmark() == nil {
+		t.Fatalf("before the pool has the label: %v, %v", first, err)
+	}
+	labelled := c.poolWith("web", "")
+	labelled.GetPool().Metadata.Labels = map[string]string{"env": "prod"}
+	c.commit(labelled)
+	list, err := provisionrv1.NewMachineServiceClient(conn).ListMachines(t.Context(), &provisionrv1.ListMachinesRequest{LabelSelector: "env=prod"})
+	if err != nil || len(list.Machines) != 1 || list.Machines[0].Spec.Slot != "web-1" {
+		t.Fatalf("the list has %v, %v, want web-1", list, err)
+	}
+	if next, err := watch.Recv(); err != nil || next.GetPut().GetMachine().GetSpec().GetSlot() != "web-1" {
+		t.Errorf("the watch sends %v, %v, want web-1", next, err)
+	}
+	if stored := c.store.Read().Machine(list.Machines[0].Metadata.Name).Metadata.Labels; len(stored) > 0 {
+		t.Errorf("the record has changed: %v", stored)
+	}
+}
