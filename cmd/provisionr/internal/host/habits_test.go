@@ -24,7 +24,6 @@ import (
 var exceptions = map[string]string{
 	"targets: inventory":         "Ansible defines --host, and selects by group",
 	"targets: rundeck copy":      "Rundeck calls it for one node",
-	"targets: open":              "it names one page",
 	"short -l: ssh":              "-l is the login, as in ssh(1)",
 	"delete: slots":              "they follow the size of their pool",
 	"delete: events":             "they are history",
@@ -144,7 +143,7 @@ func TestEveryCommandExplainsSlips(t *testing.T) {
 				t.Errorf("%s with %d arguments: %v; hint: %s", shortPath(c), n, err, errs.HintOf(err))
 			}
 		}
-		if example := usage.Example(c); c.Example == "" && placeholder.MatchString(example) {
+		if example := usage.Example(c); c.Example == "" && !c.Hidden && placeholder.MatchString(example) {
 			t.Errorf("%s needs an Example: %s", shortPath(c), example)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {

@@ -89,7 +89,7 @@ func TestTargetsAndDeletion(t *testing.T) {
 		"! delete user -l '' --yes", `it is empty`,
 		"! delete pool/db vpn/nowhere --yes", `^provisionr: cannot find vpn "nowhere"`,
 		"! delete pool/db network/lab --yes", `pool/web uses it, and would stay; nothing was deleted`,
-		"! delete pool/db zone/default --yes", `default zone`,
+		"! delete pool/db zone/default --yes", `cannot delete zone/default: cluster/\S+ uses it`,
 		"! delete record web-1.shop.test --yes", `no zone declares it`,
 		"get machines", `^NAME.*\n(.* (?i:booting) .*\n){4}$`,
 	)

@@ -235,7 +235,7 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 		for _, user := range users[item] {
 			if !slices.Contains(all, user) {
 				return errs.New(errs.Conflict, "cannot delete %s: %s uses it, and would stay; nothing was deleted", item, user).
-					WithHint("delete %s too, or leave %s out", user, item)
+					WithHint("leave %s out, or end that use first", item)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -114,6 +115,13 @@ var userKinds = map[string][]string{
 // sentence.
 func usersOf(ctx context.Context, c *session.Client, all []doomed) (map[doomed][]doomed, error) {
 	users, listed := map[doomed][]doomed{}, map[string]bool{}
+	if namesOf(all, "zone") != nil {
+		info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+		if err != nil {
+			return nil, err
+		}
+		users[doomed{"zone", cmp.Or(info.GetCluster().GetDefaultZone(), "default")}] = []doomed{{"cluster", info.GetCluster().GetName()}}
+	}
 	for _, d := range all {
 		for _, kind := range userKinds[d.kind] {
 			if listed[kind] {
@@ -151,8 +159,10 @@ func addUses(users map[doomed][]doomed, self doomed, m proto.Message) {
 	case *provisionrv1.Network:
 		uses("provider", m.GetSpec().GetProvider())
 	case *provisionrv1.SecretInfo:
-		for _, pool := range m.GetPools() {
-			users[self] = append(users[self], doomed{"pool", pool})
+		for kind, names := range map[string][]string{"pool": m.GetPools(), "workflow": m.GetWorkflows(), "zone": m.GetZones()} {
+			for _, name := range names {
+				users[self] = append(users[self], doomed{kind, name})
+			}
 		}
 	}
 }
