@@ -36,7 +36,9 @@ func NewDescribe(o *session.Options) *cobra.Command {
 		})
 	}
 	var full bool
-	pool := one(target.Pool, func(ctx context.Context, c *session.Client, w io.Writer, name string) error { return describePool(ctx, c, w, name, full) })
+	pool := one(target.Pool, func(ctx context.Context, c *session.Client, w io.Writer, name string) error {
+		return describePool(ctx, c, w, name, full)
+	})
 	render.RegisterFull(pool, &full)
 	return describeAny(o, pool, one(target.Machine, describeMachine))
 }
