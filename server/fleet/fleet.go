@@ -185,8 +185,8 @@ func (f *Fleet) Connected() (machines map[string]bool, complete bool) {
 
 // IsConnected is [Fleet.Connected] for one machine.
 func (f *Fleet) IsConnected(machineID string) bool {
-	holder, err := f.holder(machineID)
-	return err == nil && (holder == f.config.Self || !f.silent(holder))
+	holder := f.find(machineID)
+	return holder != "" && (holder == f.config.Self || !f.silent(holder))
 }
 
 // Changed is closed at the next change.
@@ -196,10 +196,10 @@ func (f *Fleet) Changed() <-chan struct{} {
 	return f.changed
 }
 
-// holder returns the member that has the machine's session.
-func (f *Fleet) holder(machineID string) (string, error) {
+// find returns the member that has the machine's session, or "".
+func (f *Fleet) find(machineID string) string {
 	if f.config.Local.IsConnected(machineID) {
-		return f.config.Self, nil
+		return f.config.Self
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -210,8 +210,13 @@ func (f *Fleet) holder(machineID string) (string, error) {
 			newest = name
 		}
 	}
-	if newest != "" {
-		return newest, nil
+	return newest
+}
+
+// holder is find for a call that needs the session.
+func (f *Fleet) holder(machineID string) (string, error) {
+	if member := f.find(machineID); member != "" {
+		return member, nil
 	}
 	name := f.config.NameOf(machineID)
 	return "", errs.New(errs.Unavailable, "the agent of machine %s is not connected", name).

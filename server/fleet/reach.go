@@ -18,8 +18,7 @@ import (
 
 // HasSession reports whether any member is known to have a session with the machine's agent.
 func (f *Fleet) HasSession(machineID string) bool {
-	_, err := f.holder(machineID)
-	return err == nil
+	return f.find(machineID) != ""
 }
 
 // Exec runs a command on a machine through whichever member has its session.

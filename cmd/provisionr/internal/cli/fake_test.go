@@ -372,6 +372,9 @@ func (f *fake) VerifyPool(_ context.Context, r *provisionrv1.VerifyPoolRequest) 
 }
 
 func (f *fake) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
+	if r.Selector == "" {
+		return errs.New(errs.Invalid, "cannot accept the request: selector: must be at least 1 characters")
+	}
 	if r.Selector == "nobody" {
 		return errs.New(errs.NotFound, "cannot find a running machine in %q", r.Selector)
 	}

@@ -62,6 +62,7 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.run("", "wait", "machine", id, "--for", "deleted")
 	s.run("", "delete", "pool", "web", "--yes", "--wait")
 	disk := s.eventually(`lab/\S+`, s.doc("providers.md: audit cloud"))
+	s.expect(disk, "provisionr get disks")
 	s.run("", "delete", "network", "lab", "--yes")
 	s.eventually(`would abandon the kept disks `+disk, s.doc("providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`is being deleted`, s.doc("providers.md: delete disk", "PROVIDER/ID", disk), "--yes")

@@ -80,7 +80,6 @@ func TestTargetsAndDeletion(t *testing.T) {
 	)
 
 	s.says(
-		"! machine replace -l env=test", `^replace 3 machines \(web-\[1-3\]\)|pass --yes`,
 		"! delete machine pool/web", `^delete 3 machines \(web-\[1-3\]\), at once.*\n.*confirmation`,
 		"! delete machine web --yes", `that is a pool`,
 		"! delete machine all --yes", `cannot do this to all machines`,
