@@ -77,3 +77,26 @@ test("search by keyboard, copy a command, and choose a theme and exact times", a
   await press(page, "exact");
   await expect(page.locator("#boot time span")).toHaveCSS("display", "none");
 });
+
+test("a list keeps its selectors, filter and order in the address", async ({ admin: page, expectedErrors }) => {
+  expectedErrors.push(/status of 400/);
+  await page.goto("/machines");
+  await page.getByLabel("Fields").fill("spec.pol=db");
+  await press(page, "Filter");
+  await expect(page.getByLabel("Fields")).toHaveAccessibleDescription(/there is no field "spec.pol".*pool, slot/is);
+  await page.getByLabel("Fields").fill("spec.pool=db");
+  await press(page, "Filter");
+  await follow(page, "3 ready");
+  await follow(page, "Machine");
+  await page.waitForURL("/machines?fields=spec.pool%3Ddb&phase=ready&sort=-machine");
+  await expect(page.locator("tbody th")).toHaveText(["db-3", "db-2", "db-1"]);
+});
+
+test("a phone reaches every section", async ({ admin: page }) => {
+  await page.setViewportSize(phone);
+  await page.goto("/");
+  await press(page, "More");
+  for (const link of await page.locator(".sidebar nav a").all()) await expect(link).toBeInViewport();
+  await follow(page, "Secrets");
+  await shows(page, "db-password");
+});

@@ -93,7 +93,7 @@ func TestConsoleListsFollowTheAddress(t *testing.T) {
 		c.lists(browser, path, want)
 	}
 	c.reads(browser, "/machines?labels=env=prod&phase=failed", http.StatusOK,
-		"2 all 0 failed 1 unreachable", "No machine matches", "provisionr get machines --selector env=prod")
+		"2 all 2 not ready 0 failed 1 unreachable", "No machine matches", "provisionr get machines --selector env=prod")
 }
 
 func TestConsoleShowsABadSelectorBesideItsField(t *testing.T) {

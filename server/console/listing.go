@@ -122,13 +122,17 @@ func (l listing[T]) stateFilters(u *url.URL, items []T, current string) []stateF
 	for _, item := range items {
 		counts[l.state(item)]++
 	}
-	if unready := len(items) - counts["ready"]; unready > 0 {
-		counts[notReady] = unready
-	}
 	delete(counts, "")
-	filters := []stateFilter{{"all", withParameter(u, l.stateParameter, ""), len(items), current == ""}}
+	delete(counts, notReady)
+	to := func(title, state string, count int) stateFilter {
+		return stateFilter{title, withParameter(u, l.stateParameter, state), count, state == current}
+	}
+	filters := []stateFilter{to("all", "", len(items))}
+	if unready := len(items) - counts["ready"]; unready > 0 || current == notReady {
+		filters = append(filters, to("not ready", notReady, unready))
+	}
 	for _, state := range slices.SortedFunc(maps.Keys(counts), worstFirst) {
-		filters = append(filters, stateFilter{state, withParameter(u, l.stateParameter, state), counts[state], state == current})
+		filters = append(filters, to(state, state, counts[state]))
 	}
 	return filters
 }

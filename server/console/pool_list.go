@@ -26,7 +26,7 @@ func poolsPage(ctx context.Context, r *request) (*page, error) {
 			columnBy("Ready", func(p pool) uint32 { return findings.Ready(p.GetStatus()) }),
 			columnBy("System", systemName),
 			columnBy("Provider", providerNames),
-			columnBy("Age", func(p pool) int64 { return -p.GetMetadata().GetCreated().GetSeconds() }),
+			columnBy("Created", func(p pool) int64 { return -p.GetMetadata().GetCreated().GetSeconds() }),
 			{title: "Labels"},
 			{title: "Detail"},
 		},
