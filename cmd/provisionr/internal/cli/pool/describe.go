@@ -64,7 +64,7 @@ func recentEvents(ctx context.Context, c *session.Client, pool string, folded bo
 
 func foldEvents(events []*provisionrv1.Event) (lasts []*provisionrv1.Event) {
 	byTime := func(a, b *provisionrv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) }
-	for _, g := range fold.Alike(events, render.EventSubject, func(e *provisionrv1.Event) string { return e.GetReason() + e.GetMessage() }, true) {
+	for _, g := range fold.Alike(events, render.EventSubject, func(e *provisionrv1.Event) string { return e.GetReason() + " " + e.GetMessage() }, true) {
 		last := proto.CloneOf(slices.MaxFunc(g.Items, byTime))
 		last.Slot = g.Cell()
 		lasts = append(lasts, last)

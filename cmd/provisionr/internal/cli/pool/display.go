@@ -88,31 +88,40 @@ func (d *display) finish(now scene) {
 // newWaits explains each kind of wait once, however many waves and machines have it.
 func (d *display) newWaits(now scene) (lines []string) {
 	for _, r := range now.rollouts {
-		line := blockage(r)
-		shape := fmt.Sprint(r.GetPool(), r.GetGeneration(), strings.FieldsFunc(line, unicode.IsDigit))
-		if line != "" && !d.told[shape] {
-			d.told[shape], lines = true, append(lines, render.Clean(line))
+		tell := func(line string, shape ...any) {
+			if key := fmt.Sprint(r.GetPool(), r.GetGeneration(), shape); line != "" && !d.told[key] {
+				d.told[key], lines = true, append(lines, render.Clean(line))
+			}
+		}
+		waits := waitsFor(r)
+		tell(waits, strings.FieldsFunc(waits, unicode.IsDigit))
+		for _, m := range r.GetMachines() {
+			if comesUp(m) {
+				tell(awaitedText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
+			}
 		}
 	}
 	return lines
 }
 
-// blockage says what a rollout or one of its machines waits for, or returns "".
-func blockage(r *provisionrv1.RolloutStatus) string {
-	waits := waitsFor(r)
-	if i := slices.IndexFunc(r.GetMachines(), isAwaited); waits == "" && i >= 0 {
-		return awaitedText(r.GetMachines()[i])
-	}
-	return waits
-}
-
+// liveWaits says for each rollout what it or one of its machines waits for.
 func liveWaits(now scene) (lines []string) {
 	for _, r := range now.rollouts {
-		if line := blockage(r); line != "" {
-			lines = append(lines, render.Clean(line))
+		if waits := waitsFor(r); waits != "" {
+			lines = append(lines, render.Clean(waits))
+		} else if i := slices.IndexFunc(r.GetMachines(), comesUp); i >= 0 {
+			lines = append(lines, render.Clean(awaitedText(r.GetMachines()[i])))
 		}
 	}
 	return lines
+}
+
+// comesUp reports whether a machine's failure may be part of a normal start. What a provider refuses is not.
+func comesUp(m *provisionrv1.RolloutMachine) bool { return isAwaited(m) && !blocked(m.GetFailure()) }
+
+// blocked reports whether a machine only waits for something outside it.
+func blocked(f *provisionrv1.Failure) bool {
+	return f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 }
 
 // failures returns what fails now. A machine that still has time to come up is waited for instead.
@@ -124,7 +133,7 @@ func (s scene) failures() (all []progress.Failure) {
 		if line := lines[id]; text == "" && line.GetState() == "failing" {
 			text = rolloutMessage(line)
 		}
-		if text != "" && !isAwaited(lines[id]) {
+		if text != "" && !comesUp(lines[id]) {
 			all = append(all, progress.Failure{ID: id, Machine: findings.Name(m), Text: text})
 		}
 	}

@@ -96,6 +96,20 @@ func TestALogLosesNoFailure(t *testing.T) {
 		`^web-\[101-200\] +100 +ready.*\nweb-\[1-100\] +100 +ready +- +service/app: exit status 1 on web-1 \(as on web-1\)$`)
 }
 
+func TestALogTellsEachKindOfWaitOnce(t *testing.T) {
+	out := logOf(t, 5, false, func(int) scene {
+		s := rollingOut(0).fail(1, 40, "it is still starting").fail(41, 41, "check db fails").fail(42, 50, "no capacity")
+		for i, m := range s.rollouts[0].Machines[:50] {
+			m.State, m.Deadline = "changing", timestamppb.Now()
+			if i >= 41 {
+				m.Failure.Kind = provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+			}
+		}
+		return s
+	})
+	wantShort(t, out, `\Aweb-\[42-50\]: waiting: no capacity.*\nwaiting until .* web-1: .*starting.*\nwaiting until .* web-41: .*\nNAME`)
+}
+
 func TestFullLogsEachMachine(t *testing.T) {
 	if out := logOf(t, 1, true, rollingOut); !strings.Contains(out, "\nweb-137 ready\n") || strings.Contains(out, "web-[") {
 		t.Errorf("got\n%s", out)
@@ -155,7 +169,7 @@ func TestEventsOfManyMachinesLeaveRoomForOthers(t *testing.T) {
 	events := []*provisionrv1.Event{{Pool: "web", Message: "halted", Time: timestamppb.New(time.Unix(0, 0))}}
 	for i := range 200 {
 		slot := fmt.Sprint("web-", i+1)
-		events = append(events, &provisionrv1.Event{Slot: slot, Message: slot + " is ready", Time: timestamppb.New(time.Unix(int64(i+1), 0))})
+		events = append(events, &provisionrv1.Event{Slot: slot, Reason: "Ready", Message: slot + " is ready", Time: timestamppb.New(time.Unix(int64(i+1), 0))})
 	}
 	var got string
 	for _, e := range foldEvents(events) {

@@ -152,7 +152,8 @@ func summary(now scene) string {
 	phases := map[provisionrv1.Phase]int{}
 	lines := now.rolloutLines()
 	for _, m := range now.machines {
-		if phase := m.GetStatus().GetPhase(); fails(m) && !isAwaited(lines[m.GetMetadata().GetName()]) && !blocked(m) {
+		phase, failure := m.GetStatus().GetPhase(), findings.FailureOf(m)
+		if failure != nil && !blocked(failure) && !isAwaited(lines[m.GetMetadata().GetName()]) {
 			failing++
 		} else if phase != provisionrv1.Phase_PHASE_READY {
 			phases[phase]++
@@ -165,9 +166,4 @@ func summary(now scene) string {
 		line += fmt.Sprintf(", %d %s", phases[phase], render.EnumText(phase))
 	}
 	return line
-}
-
-// blocked reports whether a machine only waits for something outside it.
-func blocked(m *provisionrv1.Machine) bool {
-	return findings.FailureOf(m).GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 }
