@@ -147,7 +147,6 @@ func TestAHaltNamesAllFailures(t *testing.T) {
 
 func TestVerifyFolds(t *testing.T) {
 	m := proven(200, []string{"os", "clock", "files"}, "files")
-	m.folded = true
 	for _, machine := range m.Machines[100:] {
 		p := m.Proofs(machine, "clock")[0]
 		p.State, p.Found = provisionrv1.ProofState_PROOF_STATE_FAILED, "off by "+fmt.Sprint(machine.Spec.Index)+"ms"
@@ -156,8 +155,14 @@ func TestVerifyFolds(t *testing.T) {
 	for _, machine := range m.Machines[50:70] {
 		m.Proofs(machine, "os")[0].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
 	}
+	list := &provisionrv1.ListProofsResponse{Machines: m.Machines}
+	for _, machine := range m.Machines {
+		for _, a := range m.Assumptions {
+			list.Proofs = append(list.Proofs, m.Proofs(machine, a)...)
+		}
+	}
 	var out bytes.Buffer
-	if err := m.write(&out); err != nil {
+	if err := (matrix{findings.NewSheet(m.Pool, list), true}).write(&out); err != nil {
 		t.Fatal(err)
 	}
 	wantShort(t, out.String(), `^web-\[1,3-50,71-100\] +79 +3 ok\nweb-\[101-200\] +100 +2 ok; FAIL clock$`,
@@ -169,7 +174,8 @@ func TestEventsOfManyMachinesLeaveRoomForOthers(t *testing.T) {
 	events := []*provisionrv1.Event{{Pool: "web", Message: "halted", Time: timestamppb.New(time.Unix(0, 0))}}
 	for i := range 200 {
 		slot := fmt.Sprint("web-", i+1)
-		events = append(events, &provisionrv1.Event{Slot: slot, Reason: "Ready", Message: slot + " is ready", Time: timestamppb.New(time.Unix(int64(i+1), 0))})
+		at := timestamppb.New(time.Unix(int64(i+1), 0))
+		events = append(events, &provisionrv1.Event{Slot: slot, Reason: "Ready", Message: slot + " is ready", Time: at})
 	}
 	var got string
 	for _, e := range foldEvents(events) {

@@ -152,7 +152,8 @@ func writeRolloutMachines(w io.Writer, machines []*provisionrv1.RolloutMachine, 
 		m := slices.MinFunc(g.Items, func(a, b *provisionrv1.RolloutMachine) int {
 			return a.GetSince().AsTime().Compare(b.GetSince().AsTime())
 		})
-		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()), render.Age(m.GetSince()), g.Say(rolloutMessage))
+		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.Decimal(m.GetWanted()), rolloutCell(m.GetState()),
+			render.Age(m.GetSince()), g.Say(rolloutMessage))
 	}
 	return t.WriteFolded(w)
 }

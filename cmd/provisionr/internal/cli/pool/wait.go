@@ -103,10 +103,11 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		if readyMachines {
 			meter.Fail(failuresAmong(now)...)
 		}
+		done := total - len(pending)
 		pace.Observe(time.Now(), len(pending))
 		meter.Show(progress.Status{
-			Summary: fmt.Sprintf("%d of %s: %s; waiting for %s", total-len(pending), render.Counted(total, v.Kind), f.condition, fold.Brief(pending, fold.Few)),
-			Done:    total - len(pending), Total: total, Estimate: pace.Estimate(),
+			Summary: fmt.Sprintf("%d of %s: %s; waiting for %s", done, render.Counted(total, v.Kind), f.condition, fold.Brief(pending, fold.Few)),
+			Done:    done, Total: total, Estimate: pace.Estimate(),
 		})
 		return len(pending) == 0, nil
 	}

@@ -1,14 +1,17 @@
 package preview
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/plantext"
 )
 
@@ -17,7 +20,7 @@ type Text struct{ Full bool }
 
 // Register adds the flags that choose how much is printed.
 func (p *Text) Register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&p.Full, "full", false, "do not shorten long lists and differences")
+	cmd.Flags().BoolVar(&p.Full, "full", false, "show each machine, and do not shorten long lists and differences")
 }
 
 func (p Text) words() plantext.Writer { return plantext.Writer{Whole: p.Full, Unfolded: p.Full} }
@@ -54,7 +57,13 @@ func (p Text) Changes(w io.Writer, changes []*provisionrv1.Change) {
 // Machines prints what each machine would do.
 func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	on := render.Colours(w)
-	for _, m := range machines {
+	// Differences must be equal to the letter: an address or a name in them is what the reader checks.
+	groups := fold.Alike(machines, (*provisionrv1.MachinePlan).GetMachine, func(m *provisionrv1.MachinePlan) string {
+		return fmt.Sprintf("%s %d %x", m.Error, m.Checked, sha256.Sum256(fmt.Append(nil, m.Resources)))
+	}, render.Folds(len(machines), p.Full))
+	for _, g := range groups {
+		m := proto.CloneOf(g.Items[0])
+		m.Machine, m.Error = g.Title(), g.Say((*provisionrv1.MachinePlan).GetError)
 		switch {
 		case m.Error != "":
 			fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("! machine %s: %s", render.Clean(m.Machine), render.Clean(m.Error)), on))
