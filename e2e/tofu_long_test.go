@@ -33,6 +33,9 @@ func TestOpenTofu(t *testing.T) {
 	f.run(2, planChanges, "5 to add")
 	f.run(0, applyChanges, "web-2.shop.internal")
 	f.run(0, planChanges)
+	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
+		t.Errorf("the pool does not say where it comes from:\n%s", pool)
+	}
 	f.importsEverything()
 	f.repairsDrift()
 	f.leavesUnmanagedPartsAlone()

@@ -55,7 +55,7 @@ test("a viewer sees no action and cannot perform one", async ({ page }) => {
   }
   const form = { size: 1, from: 6, to: 1, generation: 2, id: "zk-1", name: "x", role: "viewer", days: 1 };
   for (const path of [
-    ...["scale", "pause", "resume", "undo", "exec"].map((verb) => `/pools/web/${verb}`),
+    ...["scale", "pause", "resume", "undo", "exec", "edit", "delete"].map((verb) => `/pools/web/${verb}`),
     ...["replace", "keep", "drain", "reboot"].map((verb) => `/machines/zk-1/${verb}`),
     ...["/workflows/compact/start", "/runs/compact-1/cancel", "/network/vpns/office/add", "/network/peers/laptop/remove"],
     ...["/access/tokens/new", "/access/tokens/x/revoke"],

@@ -13,7 +13,9 @@ var machineName = regexp.MustCompile(`[[:alpha:]][[:alnum:]-]*-\d+\b`)
 // gap stands for a machine's name in a line.
 const gap = "\x00"
 
-var plural = strings.NewReplacer("machine "+gap+" is ", "machines "+gap+" are ", "with its disks", "with their disks", "but its kept", "but their kept")
+var plural = strings.NewReplacer(
+	"machine "+gap+" is ", "machines "+gap+" are ", "with its disks", "with their disks", "but its kept", "but their kept",
+)
 
 // Fold merges the lines that say the same about different machines of a pool, as in "create big-[1-200]", where the first of them
 // stood. Nothing is left out, so 180 deleted machines cannot push an opened port out of sight.

@@ -33,8 +33,8 @@ type Line struct {
 type Section struct {
 	Heading       Line
 	Fields, Notes []Line
-	// New is true if the fields only repeat the manifest.
-	New bool
+	// New is true if the fields only repeat the manifest, and Provider if the section only says what a provider uses.
+	New, Provider bool
 }
 
 // Writer words plans. The zero value shortens long differences, counts what it leaves out, and folds equal machines.
@@ -83,7 +83,7 @@ func (w Writer) Sections(changes []*provisionrv1.Change) []Section {
 			continue
 		}
 		if len(provider) > 0 {
-			background = append(background, Section{Heading: Line{Text: "  " + nameOf(c) + ": at its provider"}, Notes: provider})
+			background = append(background, Section{Heading: Line{Text: "  " + nameOf(c) + ": at its provider"}, Notes: provider, Provider: true})
 		}
 		most := updateExtent
 		if s.New {
@@ -104,7 +104,8 @@ func Summary(changes []*provisionrv1.Change) string {
 	for _, c := range changes {
 		counts[c.GetAction()]++
 	}
-	return fmt.Sprintf("plan: %d to create, %d to change, %d as they are", counts["create"], len(changes)-counts["create"]-counts["none"], counts["none"])
+	created, kept := counts["create"], counts["none"]
+	return fmt.Sprintf("plan: %d to create, %d to change, %d as they are", created, len(changes)-created-kept, kept)
 }
 
 // CountChanging counts the changes that do something.

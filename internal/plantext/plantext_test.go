@@ -30,7 +30,9 @@ func TestWhatAPlanLeavesOutIsCounted(t *testing.T) {
 		c.Fields = append(c.Fields, &provisionrv1.FieldChange{Path: fmt.Sprint("field", i), After: "x"})
 	}
 	short, whole := printed(Writer{}, c), printed(Writer{Whole: true}, c)
-	for hidden, count := range map[string]string{"+last line": "and 102 more lines", "last word": "and 9 more characters", "field498": "and 1 more field"} {
+	for hidden, count := range map[string]string{
+		"+last line": "and 102 more lines", "last word": "and 9 more characters", "field498": "and 1 more field",
+	} {
 		if strings.Contains(short, hidden) || !strings.Contains(short, count+" (--full shows all)") {
 			t.Errorf("want %q in place of %q", count, hidden)
 		}

@@ -64,7 +64,7 @@ func (a action) show(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	if !r.may(form.method, form.pool) {
-		return nil, errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")
+		return nil, errDenied()
 	}
 	for i, f := range form.Fields {
 		if r.Form.Has(f.Name) {
@@ -98,3 +98,7 @@ func (r *request) requestID() string { return r.FormValue("request") }
 
 // done leads to another page, which shows a notice.
 func done(path, notice string) *page { return &page{redirect: path, Notice: notice} }
+
+func errDenied() error {
+	return errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")
+}

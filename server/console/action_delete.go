@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -29,12 +28,15 @@ func proposeDelete(ctx context.Context, r *request) (*proposal, error) {
 	}
 	form.addPlan(plan.GetChanges()[0])
 	if from := origin.Of(pool); from != "" {
-		form.Effects = slices.Concat(form.Effects, []string{from + ": the next apply from there creates it again"})
+		form.Effects = append(form.Effects, from+": the next apply from there creates it again")
 	}
 	return form, nil
 }
 
 func deletePool(ctx context.Context, r *request) (*page, error) {
+	if !r.may(provisionrv1.PoolService_DeletePool_FullMethodName, r.name()) {
+		return nil, errDenied()
+	}
 	if strings.TrimSpace(r.FormValue("confirm")) != r.name() {
 		return nil, errs.New(errs.Invalid, "that is not the name of this pool, so nothing was deleted").WithHint("type %s", r.name())
 	}

@@ -84,7 +84,7 @@ func (r *request) pin(ctx context.Context, d *draft, objects []*provisionrv1.Obj
 	}
 	d.Base, d.Generation = baseOf(pool), pool.GetMetadata().GetGeneration()
 	return theirs, errs.New(errs.Conflict, "pool %s has been changed since you began to edit it, so nothing was applied", d.Pool).
-		WithHint("your text is kept, but would undo that change: take over what should stay, and plan again")
+		WithHint("your text is kept, but may undo that change: take over what should stay, and plan again")
 }
 
 // planDigest identifies what a plan changes and what that costs. The rest, such as the services that machines would restart, varies.

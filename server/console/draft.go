@@ -53,7 +53,7 @@ func baseOf(pool *provisionrv1.Pool) string {
 		s.Size = 0
 	}
 	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(s) // It has been encoded before.
-	return digest([]string{m.GetUid(), fmt.Sprint(m.GetLabels(), m.GetAnnotations()), string(data)})
+	return digest([]string{m.GetUid(), fmt.Sprint(m.GetLabels(), m.GetAnnotations()), string(data)})[:16]
 }
 
 // A problem is a fault of a draft. Line is 0 if it has no place.
@@ -191,7 +191,7 @@ func (r *request) missingSecrets(ctx context.Context, objects []*provisionrv1.Ob
 	if len(used) == 0 || !r.seesCluster() {
 		return nil
 	}
-	list, err := provisionrv1.NewSecretServiceClient(r.API).ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
 	missing := map[string]string{}
 	for _, name := range used {
 		// The plan warns of them too, so an error need not be shown.

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ func (c *console) editorRoutes(mux *http.ServeMux) {
 		"GET /new": newPage, "POST /new": submitDraft, "GET /pools/{name}/edit": editPage, "POST /pools/{name}/edit": submitDraft,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			// The browser's Back button then returns to the same page, with what was typed and with the base that belongs to it.
+			// Some browsers' Back button restores what was typed only on a page that may be stored.
 			w.Header().Set("Cache-Control", "private, no-cache")
 			c.serve(build)(w, r)
 		})
@@ -41,7 +42,7 @@ func (r *request) mayApply(pool string) error {
 	if r.may(provisionrv1.ManifestService_Apply_FullMethodName, pool) {
 		return nil
 	}
-	return errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")
+	return errDenied()
 }
 
 type newView struct {
@@ -60,7 +61,7 @@ func newPage(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	v := newView{
-		Name:     field{Name: "name", Label: "Name", Value: strings.TrimSpace(r.FormValue("name")), Help: "Its machines are NAME-1, NAME-2 and so on. Default: the example's."},
+		Name:     field{Name: "name", Label: "Name", Value: strings.TrimSpace(r.FormValue("name")), Required: true},
 		Provider: field{Name: "provider", Label: "Provider", Value: r.FormValue("provider"), Required: true},
 		Recipes:  examples.Recipes(),
 	}
@@ -71,7 +72,10 @@ func newPage(ctx context.Context, r *request) (*page, error) {
 	if len(v.Provider.Choices) == 1 {
 		v.Provider.Value = cmp.Or(v.Provider.Value, v.Provider.Choices[0])
 	}
-	p := &page{view: "new", Title: "New pool", Subtitle: "Start from an example. Nothing is created before you have seen the plan", Parents: poolParents("")[:1], Command: command("init"), Data: v}
+	p := &page{
+		view: "new", Title: "New pool", Subtitle: "Start from an example. Nothing is created before you have seen the plan",
+		Parents: poolParents("")[:1], Command: command("init"), Data: v,
+	}
 	if !r.Form.Has("example") {
 		return p, nil
 	}
@@ -96,6 +100,10 @@ func editPage(ctx context.Context, r *request) (*page, error) {
 	if err := cmp.Or(err, r.mayApply(r.name())); err != nil {
 		return nil, err
 	}
+	if !r.Form.Has("base") {
+		// The Back button may fetch the page again and restore the old text in it. The address keeps the base of that text.
+		return &page{redirect: fmt.Sprintf("%s?generation=%d&base=%s", r.URL.EscapedPath(), pool.GetMetadata().GetGeneration(), baseOf(pool))}, nil
+	}
 	text, err := spec.Manifest(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: pool}})
 	switch {
 	case err != nil:
@@ -103,7 +111,8 @@ func editPage(ctx context.Context, r *request) (*page, error) {
 	case len(text) > maxDraft:
 		return nil, errTooLarge()
 	}
-	d := &draft{Pool: r.name(), Text: string(text), Base: baseOf(pool), Generation: pool.GetMetadata().GetGeneration()}
+	d := r.draft()
+	d.Text = string(text)
 	return r.editor(ctx, d, nil), nil
 }
 
