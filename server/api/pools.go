@@ -100,7 +100,7 @@ func machineProofs(snapshot *state.Snapshot, pool, id string, absent func(*provi
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		if m := snapshot.Machine(id); m.GetSpec().GetPool() == pool {
-			resp.Machines = append(resp.Machines, snapshot.WithHold(m))
+			resp.Machines = append(resp.Machines, snapshot.Shown(m))
 		}
 	}
 	return resp, nil
