@@ -92,8 +92,9 @@ func (a *Action) describe() {
 	}
 	first := a.Records[0]
 	phrase := a.target.phrase(first)
-	// A stream that was interrupted has had its effect.
-	interrupted := first.GetOutcome() == started && (a.Outcome == string(errs.Canceled) || a.Outcome == string(errs.Timeout))
+	// A stream that breaks off has had its effect, unless its request was of no use.
+	useless := slices.Contains([]errs.Kind{errs.Invalid, errs.NotFound, errs.Unsupported}, errs.Kind(a.Outcome))
+	interrupted := first.GetOutcome() == started && !useless
 	switch {
 	case a.target.fields["dry_run"] == "true":
 		a.Words = "asked what it would take to " + phrase

@@ -3,6 +3,7 @@ package auth
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -65,7 +66,9 @@ func (d *Door) auditResult(ctx context.Context, method string, req, resp any, er
 		return
 	}
 	outcome, target := "ok", d.target(method, req)
-	if err != nil {
+	if errors.Is(err, context.Canceled) {
+		outcome = string(errs.Canceled)
+	} else if err != nil {
 		outcome = string(errs.KindOf(errs.FromRPC(err)))
 	} else if credential := issuedBy(resp); credential != "" {
 		target = append(target, "issued="+credential)

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -21,5 +22,23 @@ func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
 		if got := strings.Join(targetOf(req), " "); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+// oneMachine knows the machine web-1 by any name.
+type oneMachine struct{ *records }
+
+func (oneMachine) MachineNamed(string) *provisionrv1.Machine {
+	return &provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Slot: "web-1"}}
+}
+
+func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
+	d, r, _ := newDoor(t)
+	var got *provisionrv1.AuditRecord
+	d.config.State, d.config.Audit = func() Records { return oneMachine{r} }, func(r *provisionrv1.AuditRecord) { got = r }
+	req := &provisionrv1.RebootMachineRequest{Name: "m-7"}
+	d.auditResult(t.Context(), provisionrv1.MachineService_RebootMachine_FullMethodName, req, nil, context.Canceled)
+	if got.GetTarget() != "machine=web-1 name=m-7" || got.GetOutcome() != "canceled" {
+		t.Errorf("got %v", got)
 	}
 }
