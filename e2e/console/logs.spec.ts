@@ -43,19 +43,22 @@ test("logs follow, keep the reader's place, resume exactly and end with the page
   await press(page, "Filter");
   await expect(log.locator("> span")).toHaveCount(11);
   await page.goto("/audit");
-  await shows(page, "read the logs of chatty on zk-1");
   await expect.poll(followers).toBe(0);
+  await page.reload();
+  await shows(page, "read the logs of chatty on zk-1");
+  await expect(page.locator("main")).not.toContainText("tried to read the logs of chatty");
 });
 
 test("a command runs once, and is audited in words", async ({ admin: page }) => {
-  const command = "echo >>/run/counted; exit 3";
+  const file = `/run/counted-${Date.now()}`;
+  const command = `echo >>${file}; exit 3`;
   await page.goto("/machines/zk-1/exec");
   await page.getByLabel("Command").fill(command);
   await press(page, "Run as root on 1 machine");
   await shows(page, /1 failed.*zk-1.*exit 3/s);
   await page.reload();
   await shows(page, /1 failed/);
-  expect(onMachine("wc -l </run/counted").trim()).toBe("1");
+  expect(onMachine(`wc -l <${file}`).trim()).toBe("1");
   await page.goto("/audit");
-  await expect(page.getByRole("row", { name: `ran ${command} on zk-1` })).toHaveCount(1);
+  await expect(page.locator("summary", { hasText: `ran ${command} on zk-1` })).toHaveCount(1);
 });

@@ -11,7 +11,8 @@ import (
 
 func TestCommands(t *testing.T) {
 	q := Query{Units: []string{"a", "b"}, Grep: "x y", Since: time.UnixMicro(5000007), Until: time.Unix(9, 0), Lines: 3}
-	const want = "journalctl --no-pager --no-hostname --utc --output=short-iso --unit=a --unit=b --grep=x y --since=@5.000007 --until=@9.000000 --lines=3"
+	const want = "journalctl --no-pager --no-hostname --utc --output=short-iso --unit=a --unit=b " +
+		"--grep=x y --since=@5.000007 --until=@9.000000 --lines=3"
 	if got := strings.Join(q.Text(), " "); got != want {
 		t.Errorf("got %s\nwant %s", got, want)
 	}

@@ -95,19 +95,18 @@ func (m Machine) Unknown(ctx context.Context, unit string, others ...string) (me
 func Short(unit string) string { return strings.TrimSuffix(unit, ".service") }
 
 // nearest returns the unit with the most similar name, or else one that contains the name, as postgresql@15-main does postgres.
-func nearest(unit string, units []string) (meant string) {
+func nearest(unit string, units []string) string {
 	unit = Short(unit)
-	least, lower := len(unit)/3+2, strings.ToLower(unit)
+	var names []string
 	for _, u := range units {
-		u = Short(u)
-		if u == unit {
-			return ""
-		}
-		if edits := text.Edits(lower, strings.ToLower(u)); edits < least {
-			meant, least = u, edits
-		} else if meant == "" && len(unit) > 2 && strings.Contains(u, lower) {
-			meant = u
-		}
+		names = append(names, Short(u))
+	}
+	if slices.Contains(names, unit) {
+		return ""
+	}
+	meant := text.Nearest(unit, names)
+	if i := slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, unit) }); meant == "" && i >= 0 {
+		return names[i]
 	}
 	return meant
 }

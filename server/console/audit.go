@@ -9,8 +9,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxAuditRecords bounds the records of one search.
-const maxAuditRecords = 1000
+const (
+	// maxAuditRecords bounds the records of one search. Following the logs of a pool takes four for each machine.
+	maxAuditRecords = 5000
+	// maxRowRecords bounds the records that a row unfolds.
+	maxRowRecords = 20
+)
 
 type auditView struct {
 	Filter  *provisionrv1.ListAuditRecordsRequest
@@ -20,6 +24,9 @@ type auditView struct {
 type auditRow struct {
 	*auditwords.Action
 	First *provisionrv1.AuditRecord
+	// Shown are the first records, and More counts the others.
+	Shown []*provisionrv1.AuditRecord
+	More  int
 }
 
 // sentence has a command set apart from the words around it.
@@ -42,7 +49,7 @@ func auditPage(ctx context.Context, r *request) (*page, error) {
 	list, err := r.cluster.ListAuditRecords(ctx, search)
 	var rows []auditRow
 	for _, a := range reversed(auditwords.Actions(list.GetRecords())) {
-		rows = append(rows, auditRow{a, a.Records[0]})
+		rows = append(rows, auditRow{a, a.Records[0], head(a.Records, maxRowRecords), max(0, len(a.Records)-maxRowRecords)})
 	}
 	return &page{
 		view: "audit", Title: "Audit", Subtitle: "Who did what through this server. Each server keeps its own trail.",

@@ -13,7 +13,9 @@ import (
 )
 
 func TestEveryAuditedMethodHasWords(t *testing.T) {
-	door, err := auth.New(auth.Config{State: func() auth.Records { return nil }, Roots: func() []*x509.Certificate { return nil }, Logger: slog.Default()})
+	door, err := auth.New(auth.Config{
+		State: func() auth.Records { return nil }, Roots: func() []*x509.Certificate { return nil }, Logger: slog.Default(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

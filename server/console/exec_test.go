@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -132,7 +133,9 @@ func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 		t.Fatal("a GET ran the command")
 	}
 	w, location := f.submitExec("/pools/web/exec", form)
-	for _, want := range []string{"3 machines: 2 succeeded, 1 failed", "web-[1,3] <small>2 machines", "exit 7", "&lt;evil&gt;pool/web[sh -c uptime] 1m0s"} {
+	for _, want := range []string{
+		"3 machines: 2 succeeded, 1 failed", "web-[1,3] <small>2 machines", "exit 7", "&lt;evil&gt;pool/web[sh -c uptime] 1m0s",
+	} {
 		expect(t, w, http.StatusOK, want)
 	}
 	f.submitExec("/pools/web/exec", form)
@@ -187,4 +190,27 @@ func TestTheOutputOfACommandIsBounded(t *testing.T) {
 	if size, groups := w.Body.Len(), strings.Count(w.Body.String(), "the end"); size > 1200<<10 || groups != 40 {
 		t.Errorf("the page has %d bytes and %d groups; want at most 1.2 MB, and a group for each machine", size, groups)
 	}
+}
+
+func TestTheNumberOfCommandsIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, release := newFixture(t).withMachines(1), make(chan struct{})
+		f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) { <-release }
+		run := func() (*httptest.ResponseRecorder, string) {
+			return f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "make"))
+		}
+		_, first := run()
+		for range 31 {
+			run()
+		}
+		w, _ := run()
+		expect(t, w, errs.Exhausted.HTTPStatus(), "is running 32 others")
+		close(release)
+		synctest.Wait()
+		_, last := run()
+		expect(t, f.send("GET", first), http.StatusOK, "is not here")
+		expect(t, f.send("GET", last), http.StatusOK, "1 machine: ")
+		time.Sleep(time.Hour + time.Second)
+		expect(t, f.send("GET", last), http.StatusOK, "is not here")
+	})
 }

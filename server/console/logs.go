@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/journal"
+	"github.com/provisionr/provisionr/internal/moment"
 	"github.com/provisionr/provisionr/internal/schedule/job"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -254,19 +254,11 @@ func (r *request) moment(field string) (time.Time, error) {
 	if s == "" {
 		return time.Time{}, nil
 	}
-	if days, err := strconv.ParseUint(strings.TrimSuffix(s, "d"), 10, 14); err == nil && strings.HasSuffix(s, "d") {
-		return time.Now().Add(-time.Duration(days) * day), nil
+	t, err := moment.Parse(s, time.Now().UTC())
+	if err != nil {
+		return t, errs.New(errs.Invalid, "cannot read %s: %w", field, err)
 	}
-	if age, err := time.ParseDuration(s); err == nil && age >= 0 {
-		return time.Now().Add(-age), nil
-	}
-	for _, layout := range []string{momentLayout, time.RFC3339, "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.Parse(layout, s); err == nil {
-			return t, nil
-		}
-	}
-	return time.Time{}, errs.New(errs.Invalid, "cannot read %s: %q is not a time", field, s).
-		WithHint("write an age such as 15m, 2h or 7d, or a time in UTC such as 2026-01-31 14:30")
+	return t, nil
 }
 
 func (r *request) journalOf(m *provisionrv1.Machine) journal.Machine {
@@ -275,7 +267,9 @@ func (r *request) journalOf(m *provisionrv1.Machine) journal.Machine {
 
 // readLogs adds the last lines of all machines to a view, in the order of their times. It returns the positions of the machines that
 // answered, and one of them.
-func (r *request) readLogs(ctx context.Context, v *logsView, q journal.Query, machines []*provisionrv1.Machine) (positions []string, answered *provisionrv1.Machine) {
+func (r *request) readLogs(
+	ctx context.Context, v *logsView, q journal.Query, machines []*provisionrv1.Machine,
+) (positions []string, answered *provisionrv1.Machine) {
 	newestFirst, failures := make([][]logLine, len(machines)), make([]error, len(machines))
 	var readers sync.WaitGroup
 	for i, m := range machines {

@@ -61,7 +61,9 @@ func TestALinkToLogsOnlyReads(t *testing.T) {
 		}
 	}
 	expect(t, f.send("GET", "/machines/web-1/logs?unit=--rotate&q=--flush"), http.StatusOK, "No unit <code>--rotate")
-	for query, want := range map[string]string{"unit=a+b": "cannot read unit", "since=--rotate": "cannot read since", "q=%00": "cannot read the filter"} {
+	for query, want := range map[string]string{
+		"unit=a+b": "cannot read unit", "since=--rotate": "cannot read since", "q=%00": "cannot read the filter",
+	} {
 		expect(t, f.send("GET", "/machines/web-1/logs?"+query), http.StatusBadRequest, want)
 		expect(t, f.send("GET", "/machines/web-1/logs.jsonl?"+query), http.StatusBadRequest, want)
 	}

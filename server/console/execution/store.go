@@ -42,7 +42,9 @@ func (s *Store) find(key string) *Run {
 }
 
 // Start runs a command on the expected number of machines, unless the key has a run already. Only the values of ctx are used.
-func (s *Store) Start(ctx context.Context, key string, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int) (*Run, error) {
+func (s *Store) Start(
+	ctx context.Context, key string, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int,
+) (*Run, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if run := s.find(key); run != nil {

@@ -65,7 +65,7 @@ For a machine whose agent is not connected, use "provisionr console".`,
 	}
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "stream new entries until Ctrl-C, for at most an hour")
 	cmd.Flags().BoolVar(&f.all, "all", false, "show the entries of all units")
-	cmd.Flags().Uint32VarP(&f.lines, "lines", "n", 0, "number of past entries per machine (default: 100, or all with --since or --grep)")
+	cmd.Flags().Uint32VarP(&f.lines, "lines", "n", 0, "number of past entries per machine (default: 100, or all with --since, --until or --grep)")
 	usage.Moment(cmd, &f.since, "since", "only entries after")
 	usage.Moment(cmd, &f.until, "until", "only entries before")
 	cmd.Flags().StringVar(&f.grep, "grep", "", "only entries that match this regular expression; case counts if it has capitals")
@@ -79,8 +79,8 @@ func (f logFlags) command(units []string) []string {
 	}
 	if f.lines > 0 {
 		q.Lines = int(f.lines)
-	} else if !q.Since.IsZero() || q.Grep != "" && !q.Follow {
-		q.Lines = journal.All
+	} else if !q.Since.IsZero() || !q.Until.IsZero() || q.Grep != "" && !q.Follow {
+		q.Lines = journal.All // Older versions of journalctl would filter only the last 100 entries.
 	}
 	return q.Text()
 }
