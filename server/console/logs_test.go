@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/journal"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 )
 
 func journalEntry(n int, message string) string {
@@ -137,5 +139,25 @@ func TestFollowingResumesWithoutLosingOrRepeatingLines(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// withoutExec is a door to everything but Exec.
+type withoutExec struct{ *fixture }
+
+func (withoutExec) May(_ *auth.Session, method, _ string) bool {
+	return method != provisionrv1.MachineService_Exec_FullMethodName
+}
+
+func TestLogsAndCommandsNeedTheRoleOfExec(t *testing.T) {
+	f := newFixture(t).withMachines(1)
+	var err error
+	if f.Handler, err = New(Config{API: f, Door: withoutExec{f}, Sessions: f, Logger: slog.Default()}); err != nil {
+		t.Fatal(err)
+	}
+	for _, base := range []string{"/pools/web", "/machines/web-1"} {
+		for _, request := range [][2]string{{"GET", "/logs"}, {"GET", "/logs.jsonl"}, {"GET", "/exec"}, {"POST", "/exec"}} {
+			expect(t, f.send(request[0], base+request[1]), http.StatusForbidden, "your role does not allow")
+		}
 	}
 }
