@@ -18,6 +18,9 @@ import (
 //go:embed *.yaml
 var files embed.FS
 
+// SchemaLine is the comment that gives editors completion and validation for a manifest.
+const SchemaLine = "# yaml-language-server: $schema=https://raw.githubusercontent.com/provisionr/provisionr/main/docs/schema/provisionr.schema.json"
+
 // Recipe is a manifest to start from.
 type Recipe struct {
 	Name string

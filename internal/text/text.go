@@ -47,6 +47,15 @@ func Plain(output string) string {
 // ShellQuote makes s one word for a shell (POSIX Shell Command Language, section 2.2.2).
 func ShellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
+// ShellWord is [ShellQuote] for a command that people read: it quotes only if it must, and drops control characters.
+func ShellWord(s string) string {
+	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+=:,./-"
+	if s != "" && strings.Trim(s, safe) == "" {
+		return s
+	}
+	return ShellQuote(Plain(s))
+}
+
 // Count writes "1 problem" or "2 problems".
 func Count(n int, noun string) string {
 	if n == 1 {

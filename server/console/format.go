@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"html/template"
-	"regexp"
 	"strings"
 	"time"
 
@@ -128,16 +127,11 @@ func diffLines(diff string) []diffLine {
 	return lines
 }
 
-var shellSafe = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
 // command returns a CLI command that is safe to paste into a POSIX shell, whatever its arguments contain.
 func command(verb string, args ...string) string {
 	words := []string{"provisionr", verb}
 	for _, arg := range args {
-		if !shellSafe.MatchString(arg) {
-			arg = text.ShellQuote(text.Plain(arg))
-		}
-		words = append(words, arg)
+		words = append(words, text.ShellWord(arg))
 	}
 	return strings.Join(words, " ")
 }

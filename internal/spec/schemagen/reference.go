@@ -10,6 +10,7 @@ import (
 	"buf.build/gen/go/bufbuild/protovalidate/protocolbuffers/go/buf/validate"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/provisionr/provisionr/examples"
 	"github.com/provisionr/provisionr/internal/spec"
 )
 
@@ -36,7 +37,7 @@ spec:
 For completion and validation in your editor, use the [JSON Schema](schema/provisionr.schema.json):
 
 ` + "```yaml" + `
-# yaml-language-server: $schema=https://raw.githubusercontent.com/provisionr/provisionr/main/docs/schema/provisionr.schema.json
+` + examples.SchemaLine + `
 ` + "```" + `
 
 - Durations need a unit, as in ` + "`30s`" + ` or ` + "`1h30m`" + `.

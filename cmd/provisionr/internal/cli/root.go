@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/rundeck"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/start"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
 	"github.com/provisionr/provisionr/internal/version"
@@ -33,9 +34,11 @@ func New(s render.Streams, more ...*cobra.Command) *cobra.Command {
 		Long: `Provisionr keeps pools of machines matching one set of assumptions (packages, files, users, time,
 firewall, services, forward and reverse DNS) and proves that they do.
 
-  provisionr dev                          start a cluster on this host
-  provisionr apply -f examples/web.yaml   create a pool and wait until it is ready
-  provisionr verify                       check every assumption on every machine
+  provisionr dev                 start a cluster on this host
+  provisionr init                write a manifest to start from, app.yaml
+  provisionr apply -f app.yaml   create its pool and wait until it is ready
+  provisionr status              see what needs a person and what is changing
+  provisionr open                open the web console, signed in
 
 Exit codes:
   0    success
@@ -58,6 +61,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 	flags.StringSliceVar(&o.Servers, "server", nil, "servers to use instead of the context's, as HOST:PORT")
 	root.AddGroup(&cobra.Group{ID: "main", Title: "Pools and machines:"}, &cobra.Group{ID: "cluster", Title: "Cluster and access:"})
 	for _, c := range []func(*session.Options) *cobra.Command{
+		start.NewStatus, start.NewOpen, start.NewInit,
 		pool.NewPlan, pool.NewApply, pool.NewDiff, pool.NewEdit, pool.NewScale, pool.NewDelete, pool.NewValidate,
 		pool.NewRollout, pool.NewWait, pool.NewDescribe, pool.NewVerify, pool.NewWhy,
 		object.NewGet, object.NewEvents, object.NewExplain, workflow.New, network.NewDNS, network.NewReach,

@@ -94,7 +94,11 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	s.refusesWith("rollout pause payroll --context sso", "needs the role operator")
 	s.shows("audit trail --user bob@example.com --outcome denied --text payroll", `team/bob@example.com +\w+ +denied +pool=payroll`)
 
+	s.shows("status --context sso", `in 1 pool\n`)
+	console := s.open("provisionr open --context sso", "bob@example.com", "<title>Overview")
+
 	s.shows("logout --context sso", "signed out")
+	console.sees("Your session has ended", "https://"+s.api("s1"), nil)
 	s.refusesWith("whoami --context sso", "provisionr login")
 	s.login(issuer, "bob+web", "provisionr login --context sso")
 	s.shows("token create ci --user team --role operator --pool web", "^pvr_ci_")

@@ -216,5 +216,6 @@ func (f *devFlags) announceReady(s render.Streams) error {
 		}
 	}
 	fmt.Fprintf(s.Out, "cluster %s serves: console https://%s/, dns %s port %d for %s\n", f.name, f.api(), dns, f.dnsPort, f.domain)
+	fmt.Fprintln(s.Out, "in another shell, `provisionr init` writes a first manifest, and `provisionr open` opens the console signed in")
 	return nil
 }

@@ -9,8 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
@@ -127,22 +125,13 @@ func (f loginFlags) signIn(ctx context.Context, service provisionrv1.SignInServi
 	}
 	fmt.Fprintf(s.Err, "Sign in at %s\n", page)
 	if !f.noBrowser {
-		openBrowser(page.String())
+		session.OpenBrowser(page.String()) // If it cannot, the address was printed too.
 	}
 	query, err := awaitRedirect(ctx, listener, page.Query().Get("state"))
 	if err != nil {
 		return nil, err
 	}
 	return service.FinishSignIn(ctx, &provisionrv1.FinishSignInRequest{RedirectUrl: redirect, Attempt: begun.GetAttempt(), Query: query, User: f.user})
-}
-
-// openBrowser ignores failure, because the address was printed too.
-func openBrowser(address string) {
-	program := "xdg-open"
-	if runtime.GOOS == "darwin" {
-		program = "open"
-	}
-	_ = exec.Command(program, address).Start()
 }
 
 // awaitRedirect returns the query of the first request that has the expected state.

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -28,5 +29,14 @@ func NewConsole(o *session.Options) *cobra.Command {
 			return err
 		}),
 	}
-	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
+	target.Verb{Kind: target.Machine}.Bind(o, cmd)
+	accepts := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 && !target.Selects(cmd) {
+			return errs.New(errs.Invalid, "cannot run console: MACHINE is missing").
+				WithHint("for the web console, run `provisionr open`; for a machine's boot console, for example: provisionr console web-1")
+		}
+		return accepts(cmd, args)
+	}
+	return cmd
 }

@@ -65,7 +65,7 @@ The exit code is 1 if the change is halted, rolled back, or superseded by anothe
 proven. Ctrl-C stops the waiting, not the rollout.
 
 In an emergency, --at-once changes all machines together, even if that causes an outage.`,
-		Example: `  provisionr apply -f examples/zookeeper.yaml --ssh-key ~/.ssh/id_ed25519.pub
+		Example: `  provisionr apply -f zk.yaml --ssh-key ~/.ssh/id_ed25519.pub
   provisionr apply -f pools/ --yes --no-wait`,
 		Args: cobra.NoArgs,
 	}

@@ -59,7 +59,7 @@ func (f *manifestFlags) read(ctx context.Context, s render.Streams) ([]*provisio
 
 func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) {
 	if len(f.files) == 0 {
-		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f, for example -f examples/web.yaml")
+		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f; `provisionr init` writes one to start from")
 	}
 	inputs, err := f.inputs()
 	if err != nil {

@@ -41,8 +41,8 @@ change that a provider rejects.
 With --machines, each connected machine reports the files, packages and other resources it would
 change. Without a manifest, machines report how they differ from their current desired state. An
 unreachable machine counts as a change.`,
-		Example: `  provisionr plan -f examples/web.yaml
-  provisionr plan --machines -f examples/web.yaml
+		Example: `  provisionr plan -f web.yaml
+  provisionr plan --machines -f web.yaml
   provisionr plan --machines web`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 	}

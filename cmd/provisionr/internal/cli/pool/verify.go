@@ -81,7 +81,7 @@ func runVerify(ctx context.Context, c *session.Client, s render.Streams, f verif
 		}
 	}
 	if len(pools) == 0 {
-		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("create one with `provisionr apply -f examples/web.yaml`")
+		return errs.New(errs.NotFound, "cannot verify: there is no pool").WithHint("`provisionr init` writes a manifest for one")
 	}
 	var matrices []matrix
 	for _, name := range pools {

@@ -1,0 +1,174 @@
+package start
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/examples"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// askTimeout bounds the wait for a cluster that a command can do without.
+const askTimeout = 3 * time.Second
+
+type initFlags struct {
+	provider, name, out string
+	list                bool
+}
+
+// NewInit returns the command `init`.
+func NewInit(o *session.Options) *cobra.Command {
+	var f initFlags
+	var recipes []string
+	for _, r := range examples.Recipes() {
+		recipes = append(recipes, cobra.CompletionWithDesc(r.Name, r.Description))
+	}
+	cmd := &cobra.Command{
+		Use:   "init [RECIPE]",
+		Short: "Write a manifest to start from",
+		Long: `Write a commented starter manifest, or one of the recipes that --list shows. It needs no server, and never overwrites a file.
+
+--provider takes the name of one of your cluster's providers, or a kind: ` + strings.Join(examples.Kinds(), ", ") + `.
+For a kind, the manifest also has a Provider and a Network, with the values to fill in marked.`,
+		Example:           "  provisionr init\n  provisionr init postgresql --name orders --provider aws\n  provisionr init redis --out -",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: cobra.FixedCompletions(recipes, cobra.ShellCompDirectiveNoFileComp),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if f.list {
+				return listRecipes(o.Streams.Out)
+			}
+			return f.run(cmd.Context(), o, append(args, examples.Recipes()[0].Name)[0])
+		},
+	}
+	cmd.Flags().StringVar(&f.provider, "provider", "local", "where the machines run: a provider of your cluster, or a kind")
+	cmd.Flags().StringVar(&f.name, "name", "", "the pool's name (default: the recipe's)")
+	cmd.Flags().StringVar(&f.out, "out", "", "the file to write, or - for standard output (default: the pool's name and .yaml)")
+	cmd.Flags().BoolVar(&f.list, "list", false, "list the recipes")
+	// This fails only for an unknown flag, and the flag was just defined.
+	_ = cmd.RegisterFlagCompletionFunc("provider", cobra.FixedCompletions(examples.Kinds(), cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+func listRecipes(w io.Writer) error {
+	t := render.Table{Header: []string{"RECIPE", "DESCRIPTION"}}
+	for _, r := range examples.Recipes() {
+		t.Add(r.Name, r.Description)
+	}
+	return t.Write(w, render.Colours(w))
+}
+
+func (f initFlags) run(ctx context.Context, o *session.Options, name string) error {
+	recipe, err := examples.Find(name)
+	if err != nil && slices.Contains(examples.Kinds(), name) {
+		return errs.New(errs.NotFound, "%w", err).WithHint("that is a provider: provisionr init --provider %s", name)
+	} else if err != nil {
+		return err
+	}
+	existing, err := f.existingProvider(ctx, o)
+	if err != nil {
+		return err
+	}
+	file := cmp.Or(f.out, cmp.Or(f.name, recipe.Pool)+".yaml")
+	options := examples.Options{Pool: f.name, Provider: existing, Kind: f.provider}
+	if file != "-" {
+		options.File = text.ShellWord(file)
+	}
+	manifest, err := examples.Text(name, options)
+	if err != nil {
+		return err
+	}
+	manifest = examples.SchemaLine + "\n" + manifest
+	if file == "-" {
+		_, err = io.WriteString(o.Streams.Out, manifest)
+		return err
+	}
+	if err := create(file, manifest); err != nil {
+		return err
+	}
+	printSteps(o, file, manifest)
+	return nil
+}
+
+// existingProvider returns the cluster's provider of the name, or nil if the name is to be taken as a kind.
+func (f initFlags) existingProvider(ctx context.Context, o *session.Options) (*provisionrv1.Provider, error) {
+	if f.provider == "local" {
+		return nil, nil
+	}
+	providers, err := listProviders(ctx, o)
+	var names []string
+	for _, p := range providers {
+		if p.GetMetadata().GetName() == f.provider {
+			return p, nil
+		}
+		names = append(names, p.GetMetadata().GetName())
+	}
+	if slices.Contains(examples.Kinds(), f.provider) {
+		return nil, nil
+	}
+	known := "the cluster has " + cmp.Or(text.Few(names), "none")
+	if err != nil {
+		known = "the cluster's own are unknown: " + err.Error()
+	}
+	return nil, errs.New(errs.NotFound, "cannot find provider %q", f.provider).
+		WithHint("the kinds are %s; %s", strings.Join(examples.Kinds(), ", "), known)
+}
+
+func listProviders(ctx context.Context, o *session.Options) ([]*provisionrv1.Provider, error) {
+	c, err := o.Dial()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	list, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
+	return list.GetProviders(), c.Explain(err)
+}
+
+func create(name, content string) error {
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	if errors.Is(err, fs.ErrExist) {
+		return errs.New(errs.Exists, "cannot write %s: it exists", name).WithHint("choose another pool with --name, or another file with --out")
+	} else if err != nil {
+		return errs.New(errs.Invalid, "cannot write the manifest: %w", err).WithHint("choose another file with --out")
+	}
+	_, err = file.WriteString(content)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return errs.New(errs.Internal, "cannot write the manifest: %w", errors.Join(err, os.Remove(name)))
+	}
+	return nil
+}
+
+// printSteps says what to do next. The secrets to set are those that the manifest's opening comment names.
+func printSteps(o *session.Options, file, manifest string) {
+	w := o.Streams.Out
+	fmt.Fprintf(w, "wrote %s\n\nNext:\n", file)
+	if n := strings.Count(manifest, examples.FillIn); n > 0 {
+		fmt.Fprintf(w, "  edit the %s marked %s\n", text.Count(n, "line"), examples.FillIn)
+	}
+	if c, err := o.Dial(); err != nil {
+		fmt.Fprintln(w, "  provisionr dev   # starts a cluster on this host; `provisionr login` uses one that exists")
+	} else {
+		c.Close()
+	}
+	for line := range strings.Lines(manifest) {
+		if command, ok := strings.CutPrefix(line, "#   "); ok && strings.Contains(command, "provisionr secret set") {
+			fmt.Fprint(w, "  "+command)
+		}
+	}
+	fmt.Fprintf(w, "  provisionr plan -f %[1]s\n  provisionr apply -f %[1]s\n", text.ShellWord(file))
+}

@@ -1,0 +1,157 @@
+package start
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/attention"
+	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// namedRanges bounds the ranges of machines in a title.
+const namedRanges = 3
+
+// A report is what `status` prints. Scripts rely on its JSON.
+type report struct {
+	Cluster string `json:"cluster"`
+	// Leader is empty if none answered.
+	Leader   string     `json:"leader"`
+	Concerns []item     `json:"concerns"`
+	Changing []item     `json:"changing"`
+	Pools    []poolLine `json:"pools"`
+}
+
+type item struct {
+	State    string    `json:"state"`
+	Title    string    `json:"title"`
+	Detail   string    `json:"detail,omitempty"`
+	Since    time.Time `json:"since,omitzero"`
+	Next     string    `json:"next,omitempty"`
+	Command  string    `json:"command,omitempty"`
+	Pool     string    `json:"pool,omitempty"`
+	Machines []string  `json:"machines,omitempty"`
+}
+
+type poolLine struct {
+	Name     string `json:"name"`
+	State    string `json:"state"`
+	Size     uint32 `json:"size"`
+	Ready    uint32 `json:"ready"`
+	UpToDate uint32 `json:"upToDate"`
+	Message  string `json:"message,omitempty"`
+}
+
+func (s survey) report(now time.Time) report {
+	r := report{Cluster: s.info.GetCluster().GetName(), Leader: s.info.GetLeader(), Concerns: []item{}, Changing: []item{}, Pools: []poolLine{}}
+	if s.leaderless {
+		r.Leader = ""
+		r.Concerns = append(r.Concerns, item{
+			State: "failing", Title: "No leader answers, so nothing changes and what follows may be old",
+			Detail: "Machines keep running. Start servers until a majority is up.", Command: "provisionr cluster members",
+		})
+	}
+	r.Concerns = append(r.Concerns, folded("", s.cluster.Concerns(s.deliveries, now))...)
+	machines, rollouts := map[string][]*provisionrv1.Machine{}, map[string]*provisionrv1.RolloutStatus{}
+	for _, m := range s.machines {
+		machines[m.GetSpec().GetPool()] = append(machines[m.GetSpec().GetPool()], m)
+	}
+	for _, rollout := range s.rollouts {
+		rollouts[rollout.GetPool()] = rollout
+	}
+	for _, pool := range s.pools {
+		name, status := pool.GetMetadata().GetName(), pool.GetStatus()
+		r.Concerns = append(r.Concerns, folded(name, attention.InPool(pool, rollouts[name], machines[name], now))...)
+		r.Changing = append(r.Changing, changeOf(pool, rollouts[name])...)
+		r.Pools = append(r.Pools, poolLine{
+			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
+			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
+		})
+	}
+	for _, run := range s.cluster.Runs {
+		if name := run.GetMetadata().GetName(); run.GetState() != runstate.Paused && attention.Gate(run) == nil {
+			r.Changing = append(r.Changing, item{
+				State: run.GetState(), Title: "Run " + name, Detail: run.GetReason(), Since: timeOf(run.GetSince()), Command: "provisionr workflow show " + name,
+			})
+		}
+	}
+	// A list may be cut, so warnings come last, and what is about single machines after what is about more.
+	slices.SortStableFunc(r.Concerns, func(a, b item) int { return cmp.Compare(a.rank(), b.rank()) })
+	return r
+}
+
+func (i item) rank() int {
+	switch {
+	case i.State == attention.Warning:
+		return 2
+	case len(i.Machines) == 1:
+		return 1
+	}
+	return 0
+}
+
+// changeOf returns what is under way in a pool without waiting for a person, if anything. The rollout may be nil.
+func changeOf(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []item {
+	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
+	change := item{State: status.GetState(), Title: "Pool " + name, Detail: status.GetMessage(), Pool: name, Command: "provisionr describe pool " + name}
+	switch {
+	case attention.Stopped(rollout):
+		return nil
+	case rollout.GetProven() != rollout.GetGeneration():
+		change.State, change.Since, change.Next = rollout.GetState(), timeOf(rollout.GetSince()), rollout.GetNext()
+		change.Title += fmt.Sprintf(", generation %d, %d of %d done", rollout.GetGeneration(), rollout.GetDone(), rollout.GetSize())
+		change.Detail, change.Command = cmp.Or(rollout.GetMove(), rollout.GetReason()), "provisionr rollout status "+name
+	case change.State == "deleting":
+		change.Since = timeOf(pool.GetMetadata().GetDeleted())
+	case change.State != "progressing":
+		return nil
+	}
+	return []item{change}
+}
+
+// folded makes one item of the concerns about machines that fail alike. It has the details of the first, and the earliest time.
+func folded(pool string, concerns []attention.Concern) (items []item) {
+	type likeness struct {
+		predicate, subject string
+		kind               provisionrv1.FailureKind
+	}
+	seen := map[likeness]int{}
+	for _, c := range concerns {
+		f := c.Failure.GetFailure()
+		key := likeness{strings.TrimPrefix(c.Title, c.Machine), f.GetSubject(), f.GetKind()}
+		i, known := seen[key]
+		if !known {
+			i, seen[key] = len(items), len(items)
+			items = append(items, item{State: c.State, Title: c.Title, Detail: c.Detail, Next: f.GetNext(), Command: c.Command, Pool: pool})
+			if f != nil {
+				items[i].Detail = findings.Headline(c.Failure.GetSlot(), f)
+			}
+		}
+		if since := timeOf(c.Since); items[i].Since.IsZero() || !since.IsZero() && since.Before(items[i].Since) {
+			items[i].Since = since
+		}
+		if c.Machine != "" {
+			items[i].Machines = append(items[i].Machines, c.Machine)
+		}
+	}
+	for key, i := range seen {
+		if names := items[i].Machines; len(names) > 1 {
+			items[i].Title = "Each of " + fold.Brief(names, namedRanges) + key.predicate
+		}
+	}
+	return items
+}
+
+func timeOf(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}

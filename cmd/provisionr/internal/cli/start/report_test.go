@@ -1,0 +1,81 @@
+package start
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// addPool adds a pool whose machines all have a failure, which is three hours old on the last.
+func (s *survey) addPool(name, state string, size int, f *provisionrv1.Failure) {
+	s.pools = append(s.pools, &provisionrv1.Pool{
+		Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.PoolSpec{Size: uint32(size)}, Status: &provisionrv1.PoolStatus{State: state},
+	})
+	for i := 1; f != nil && i <= size; i++ {
+		s.machines = append(s.machines, &provisionrv1.Machine{
+			Spec: &provisionrv1.MachineSpec{Pool: name, Slot: fmt.Sprint(name, "-", i)},
+			Status: &provisionrv1.MachineStatus{
+				Phase: provisionrv1.Phase_PHASE_DEGRADED, Failure: f, Since: timestamppb.New(time.Now().Add(-3 * time.Hour * time.Duration(i/size))),
+			},
+		})
+	}
+}
+
+func (s survey) text(full bool) string {
+	var b strings.Builder
+	s.report(time.Now()).write(&b, full)
+	return b.String()
+}
+
+func contains(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, text := range want {
+		if !strings.Contains(got, text) {
+			t.Errorf("want %q in:\n%s", text, got)
+		}
+	}
+}
+
+var refused = &provisionrv1.Failure{Subject: "check.http", Cause: "refused\x1b[2J", Next: "it is tried again", Command: "provisionr verify big-1"}
+
+func TestEqualMachinesAreOneConcern(t *testing.T) {
+	var s survey
+	s.addPool("big", "degraded", 10000, refused)
+	contains(t, s.text(false), `Needs a person
+  Each of big-[1-10000] fails a proof (3h)
+    why:  big-1: check.http: refused[2J
+    next: it is tried again
+    run:  provisionr verify big-1
+
+Pools`)
+}
+
+func TestAStoppedRolloutNeedsAPersonAndIsNotChanging(t *testing.T) {
+	s := survey{rollouts: []*provisionrv1.RolloutStatus{
+		{Pool: "db", State: "progressing", Generation: 4, Proven: 3, Done: 1, Size: 3, Reason: "wave 2"},
+		{Pool: "web", State: "halted", Generation: 2, Proven: 1, Remedies: []*provisionrv1.Remedy{{Command: "provisionr rollout undo web"}}},
+	}}
+	s.addPool("db", "progressing", 3, nil)
+	s.addPool("web", "degraded", 2, nil)
+	contains(t, s.text(false),
+		"The rollout of web is halted\n    run:  provisionr rollout undo web\n", "Changing\n  Pool db, generation 4, 1 of 3 done: wave 2\n\n")
+}
+
+func TestTheWorstCaseFitsAScreen(t *testing.T) {
+	var s survey
+	for i := range 100 {
+		s.addPool(fmt.Sprint("calm", i), "ready", 1, nil)
+		s.addPool(fmt.Sprint("new", i), "progressing", 1, nil)
+		s.addPool(fmt.Sprint("sick", i), "degraded", 100, refused)
+	}
+	if got := s.text(false); strings.Count(got, "\n") > 50 || strings.Contains(got, "calm") {
+		t.Errorf("want at most 50 lines, and no room spent on ready pools:\n%s", got)
+	}
+	contains(t, s.text(false), "and 95 more, which --full shows")
+	contains(t, s.text(true), "Each of sick99-[1-100]", "Pool new99", "calm99")
+}

@@ -1,0 +1,123 @@
+package start
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/attention"
+	"github.com/provisionr/provisionr/internal/delivery"
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// own is the consistency of the reads. One read through the leader precedes them.
+	own = provisionrv1.Consistency_CONSISTENCY_STALE
+	// maxSelected bounds the pools in one selector, which must fit 4096 bytes. With more, all machines are read.
+	maxSelected = 60
+	// allEvents is the most that the API lists at once.
+	allEvents = 10000
+)
+
+// NewStatus returns the command `status`.
+func NewStatus(o *session.Options) *cobra.Command {
+	var output render.Output
+	var full bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show what needs a person, what is changing, and the pools",
+		Long: `Show what needs a person, since when and what to run; what is changing; and each pool in a line.
+Equal machines are folded, and long lists are cut to fit a screen. Without a leader it shows what one server last knew.
+
+It exits with 0 whenever it could read the state. For scripts, -o json has everything.`,
+		Args: cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			s, err := read(ctx, c)
+			if err != nil {
+				return err
+			}
+			r := s.report(time.Now())
+			if output.Format == "json" {
+				encoder := json.NewEncoder(o.Streams.Out)
+				encoder.SetIndent("", "  ")
+				encoder.SetEscapeHTML(false)
+				return encoder.Encode(r)
+			}
+			r.write(o.Streams.Out, full)
+			return nil
+		}),
+	}
+	output.Register(cmd, "text", "json")
+	cmd.Flags().BoolVar(&full, "full", false, "cut no list and no line")
+	return cmd
+}
+
+// A survey is what the status is derived from.
+type survey struct {
+	info *provisionrv1.GetClusterResponse
+	// leaderless is true if the state may be old, because no leader answered.
+	leaderless bool
+	pools      []*provisionrv1.Pool
+	rollouts   []*provisionrv1.RolloutStatus
+	// machines are those of the pools that are not calm.
+	machines []*provisionrv1.Machine
+	// cluster and deliveries are empty for a caller who has only grants.
+	cluster    attention.Cluster
+	deliveries []*provisionrv1.Event
+}
+
+// read makes at most ten calls, however many pools and machines there are.
+func read(ctx context.Context, c *session.Client) (s survey, err error) {
+	limited, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	s.info, err = c.Cluster.GetCluster(limited, &provisionrv1.GetClusterRequest{})
+	if kind := errs.KindOf(errs.FromRPC(err)); kind == errs.Unavailable || kind == errs.Timeout {
+		s.leaderless = true
+		s.info, err = c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: own})
+	}
+	if err != nil {
+		return s, err
+	}
+	pools, errPools := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: own})
+	rollouts, errRollouts := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{Consistency: own, FieldSelector: "state!=done"})
+	s.pools, s.rollouts = pools.GetPools(), rollouts.GetRollouts()
+	return s, cmp.Or(errPools, errRollouts, s.readMachines(ctx, c), s.readCluster(ctx, c))
+}
+
+func (s *survey) readMachines(ctx context.Context, c *session.Client) error {
+	var names []string
+	for _, pool := range slices.DeleteFunc(slices.Clone(s.pools), attention.Calm) {
+		names = append(names, pool.GetMetadata().GetName())
+	}
+	request := &provisionrv1.ListMachinesRequest{Consistency: own}
+	if len(names) == 0 {
+		return nil
+	} else if len(names) <= maxSelected {
+		request.FieldSelector = "spec.pool in (" + strings.Join(names, ",") + ")"
+	}
+	list, err := c.Machines.ListMachines(ctx, request)
+	s.machines = render.SortedMachines(list.GetMachines())
+	return err
+}
+
+func (s *survey) readCluster(ctx context.Context, c *session.Client) (err error) {
+	if s.info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
+		return nil
+	}
+	// Events are read only through the leader.
+	if s.cluster, err = attention.ReadCluster(ctx, c.Conn); err != nil || s.leaderless {
+		return err
+	}
+	selector := "reason in (" + delivery.Sent + "," + delivery.Failed + ")"
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: allEvents, FieldSelector: selector})
+	s.deliveries = events.GetEvents()
+	return err
+}

@@ -1,0 +1,95 @@
+package host
+
+import (
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+// browser keeps the cookies of one person.
+type browser struct {
+	*site
+	client *http.Client
+}
+
+func (s *site) newBrowser() browser {
+	jar, _ := cookiejar.New(nil) // It has no options that could be wrong.
+	return browser{s, &http.Client{Transport: s.transport(), Jar: jar}}
+}
+
+// sees gets a page, or posts a form to it, and expects a text.
+func (b browser) sees(text, address string, form url.Values) {
+	b.Helper()
+	send := b.client.Get
+	if form != nil {
+		send = func(address string) (*http.Response, error) { return b.client.PostForm(address, form) }
+	}
+	resp, err := send(address)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), text) {
+		b.Fatalf("%s: status %d, want a page with %q", resp.Request.URL.Path, resp.StatusCode, text)
+	}
+}
+
+// open runs `provisionr open` and follows its link, which works once, to a page with a text.
+func (s *site) open(line, holder, text string) browser {
+	s.Helper()
+	b, link := s.newBrowser(), s.expect(`https://\S+`, line)
+	address, query, _ := strings.Cut(link, "?")
+	form, _ := url.ParseQuery(query)
+	b.sees("Continue as "+holder, link, nil)
+	b.sees(text, address, form)
+	s.newBrowser().sees("the link has been used", address, form)
+	return b
+}
+
+func TestOpenSignsInUntilTheCredentialIsRevoked(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.run(someone+"---"+poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.refusesWith("open wbe", "did you mean pool/web?")
+	s.refusesWith("console", "provisionr open")
+	console := "https://" + s.api("s1")
+
+	s.run("", "user", "issue-cert", "ann", "--out", s.dir)
+	s.expect(`prod`, s.doc("cli.md: context add", "s1.example.com:7443", s.api("s1")))
+	ann := s.open("provisionr open web --context prod", "ann", "<title>web")
+	ann.sees("Forbidden", console+"/access", nil)
+	s.shows("audit trail --user ann -o wide", `(?s)CreateSignInLink .*issued=token/link-.*SignIn .*issued=token/session-`)
+	s.run("", "user", "revoke-cert", s.data("ann.pem"), "--context", "provisionr")
+	ann.sees("Your session has ended", console, nil)
+
+	token := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create ci --pool web")
+	s.shows("get machines", "web-1")
+	s.expect(`^opened the console[^/]*$`, "BROWSER=true provisionr open")
+	ci := s.open(token+" BROWSER=false provisionr open web-1", "admin", "<title>web-1")
+	ci.sees("Forbidden", console+"/cluster", nil)
+	s.run("", "token", "delete", "ci")
+	ci.sees("Your session has ended", console, nil)
+}
+
+func TestFromInitToStatus(t *testing.T) {
+	s := newSite(t)
+	s.add("s1")
+	s.add("s2")
+	s.expect(`(?s)Nothing needs a person.*provisionr init`, "provisionr status")
+	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.expect(`wrote app.yaml`, s.doc("getting-started.md: init"), "--provider", "lab")
+	s.expect(`app`, "provisionr apply --yes --no-wait -f app.yaml")
+	s.expect(`(?s)Changing\n  Pool app.*app +progressing +0/2`, "provisionr status")
+	s.run("", "rollout", "pause", "web")
+	s.expect(`"command": "provisionr rollout resume web"`, "provisionr status -o json")
+
+	token := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create ci --pool web")
+	s.expect(`(?s)in 1 pool\n.*The rollout of web is paused`, token+" provisionr status")
+
+	s.shows("cluster members", `s2 +follower`)
+	s.kill("s2")
+	s.eventually(`(?s)No leader answers.*The rollout of web is paused.*app +progressing`, "provisionr status")
+}
