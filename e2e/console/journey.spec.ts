@@ -1,0 +1,83 @@
+import { expect, type Page } from "@playwright/test";
+import { follow, more, press, shows, test } from "./harness";
+
+const manifest = (page: Page) => page.locator("textarea[data-editor]").inputValue();
+
+async function planAndApply(page: Page, planned: RegExp) {
+  await press(page, "Plan");
+  await shows(page, planned);
+  await press(page, "Apply");
+}
+
+async function openMachine(page: Page, name: string) {
+  await page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name: "Machines" }).click();
+  await follow(page, name);
+}
+
+// On booted machines, and by clicking and typing alone.
+test("a pool's life without a terminal", async ({ admin: page, expectedErrors }) => {
+  const state = page.locator("#heading .badge");
+
+  await test.step("create it from an example", async () => {
+    await page.goto("/");
+    await follow(page, "New pool");
+    await page.getByLabel("Name", { exact: true }).fill("shop");
+    await page.getByLabel("Provider").selectOption("local");
+    await page.getByRole("radio", { name: /^web/ }).check();
+    await press(page, "Continue");
+    await planAndApply(page, /create shop-1/);
+    await shows(page, /Generation 1\s+done/);
+  });
+
+  await test.step("change it with a typo", async () => {
+    await follow(page, "Edit");
+    const conf = "/etc/nginx/conf.d/size.conf";
+    const changed = (await manifest(page))
+      .replace(/^( *)- path:/m, `$1- {path: ${conf}, content: "client_max_body_sise 32m;"}\n$&`)
+      .replace(/^( *)- name: nginx$/m, `$&\n$1  restartOn: [${conf}]`);
+    await page.locator(".cm-content").fill(changed);
+    await planAndApply(page, /restart nginx/);
+    await shows(page, /Generation 2\s+halted/);
+    await expect(page.locator(".waves .bad")).toHaveCount(1);
+  });
+
+  await test.step("find the cause in the logs", async () => {
+    await page.locator(".failure").getByRole("link", { name: "Logs" }).first().click();
+    await expect(page.locator("#log")).toContainText('unknown directive "client_max_body_sise"');
+  });
+
+  await test.step("undo it", async () => {
+    await follow(page, "shop");
+    await follow(page, "Undo");
+    await press(page, "Return to generation 1");
+    await shows(page, /Generation 3\s+done/);
+  });
+
+  await test.step("replace a machine", async () => {
+    await openMachine(page, "shop-2");
+    await follow(page, "Replace");
+    await press(page, "Replace shop-2");
+    await expect(state).toHaveText("gone");
+    await follow(page, "shop");
+    await shows(page, "2 of 2 ready");
+  });
+
+  await test.step("reboot one", async () => {
+    await openMachine(page, "shop-1");
+    await follow(page, "Reboot");
+    await press(page, "Reboot shop-1");
+    await follow(page, "Events");
+    await shows(page, "RebootDone");
+    await expect(state).toHaveText("ready");
+  });
+
+  await test.step("delete it", async () => {
+    expectedErrors.push(/404.*\/pools\/shop/);
+    await follow(page, "shop");
+    await more(page, "Delete");
+    await page.getByLabel("Name of the pool").fill("shop");
+    await press(page, "Delete pool");
+    await page.waitForURL("/pools");
+    await expect(page.locator("#content").getByRole("link", { name: "shop", exact: true })).toHaveCount(0);
+  });
+});
