@@ -12592,10 +12592,10 @@ components:
         - spec
       type: object
     ProviderOutage:
-      description: ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+      description: ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
       properties:
         cause:
-          description: The error with which it began.
+          description: The error. It is renewed at most every five minutes.
           type: string
         ended:
           description: When the provider answered again. Unset while the outage lasts.
@@ -12610,10 +12610,10 @@ components:
       type: object
     ProviderOutageInput:
       additionalProperties: false
-      description: ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+      description: ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
       properties:
         cause:
-          description: The error with which it began.
+          description: The error. It is renewed at most every five minutes.
           type:
             - string
             - "null"

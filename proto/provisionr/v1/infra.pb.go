@@ -176,10 +176,10 @@ func (x *Provider) GetOutage() *ProviderOutage {
 	return nil
 }
 
-// ProviderOutage is a time in which the leader failed to list a provider's machines, at least twice in a row.
+// ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
 type ProviderOutage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The error with which it began.
+	// The error. It is renewed at most every five minutes.
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	// When it began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
