@@ -40,7 +40,7 @@ export function enhance(textarea: HTMLTextAreaElement) {
       highlightSpecialChars(),
       bracketMatching(),
       closeBrackets(),
-      EditorView.lineWrapping,
+      EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
       autocompletion({ override: [completeManifest(fetchSchema())], icons: false }),
       showProblems(form, dataset.check, problems),
       keymap.of([
@@ -67,6 +67,21 @@ export function enhance(textarea: HTMLTextAreaElement) {
   addEventListener("pageshow", () => {
     if (textarea.value !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: textarea.value } });
   });
+}
+
+/** Left to itself, Chromium gives the new text the look of the old with an inline style, which the content security policy forbids. */
+function typeOverSelection(event: InputEvent, view: EditorView): boolean {
+  const text = event.data;
+  const selected = (view.root as { getSelection?(): Selection | null }).getSelection?.(); // Only Chromium has this on a shadow root.
+  if (event.inputType !== "insertText" || text === null || selected?.type !== "Range") return false;
+  // The editor may not have heard of the selection yet.
+  const range = selected.getRangeAt(0);
+  const [from, to] = [view.posAtDOM(range.startContainer, range.startOffset), view.posAtDOM(range.endContainer, range.endOffset)];
+  view.dispatch({ selection: { anchor: from, head: to } });
+  const { state } = view;
+  const insert = () => state.update(state.replaceSelection(text), { userEvent: "input.type", scrollIntoView: true });
+  if (!state.facet(EditorView.inputHandler).some((handle) => handle(view, from, to, text, insert))) view.dispatch(insert());
+  return true;
 }
 
 function element(tag: string, properties: Partial<HTMLElement>): HTMLElement {

@@ -1,7 +1,7 @@
 // Shows what the server finds wrong with the text: at the lines, and in a list for those who cannot hover or have scrolled away.
 import { type Diagnostic, linter, lintGutter } from "@codemirror/lint";
 import type { Extension, Text } from "@codemirror/state";
-import type { EditorView } from "@codemirror/view";
+import { EditorView } from "@codemirror/view";
 
 // In milliseconds: how long typing must pause before a check, and how late the answer may be.
 const PAUSE = 500;
@@ -20,11 +20,14 @@ export function showProblems(form: HTMLFormElement, address: string, list: HTMLE
   // A form that was refused comes back with its problems. The first check finds them again, and leads to the first one.
   let refused = document.querySelector("[data-editor-problems]");
   refused?.remove();
+  let listed = "";
   const source = async (view: EditorView): Promise<Diagnostic[]> => {
     const { doc } = view.state;
     const problems = await check(form, address).catch((error: Error) => [{ message: `Cannot check the manifest: ${error.message}.` }] as Problem[]);
     if (view.state.doc !== doc) return []; // CodeMirror drops this result, and asks again.
-    list.replaceChildren(...problems.map((problem) => listItem(view, problem)));
+    // A list that is filled again loses the focus, and is read out again.
+    if (JSON.stringify(problems) !== listed) list.replaceChildren(...problems.map((problem) => listItem(view, problem)));
+    listed = JSON.stringify(problems);
     if (refused && !view.hasFocus) list.querySelector("button")?.click();
     refused = null;
     return problems.filter(({ line }) => line).map((problem) => ({ ...rangeOf(doc, problem), severity: "error", message: sentence(problem) }));
@@ -60,7 +63,8 @@ function listItem(view: EditorView, problem: Problem): HTMLElement {
   if (problem.line) {
     const button = Object.assign(document.createElement("button"), { type: "button", textContent: `Line ${problem.line}` });
     button.addEventListener("click", () => {
-      view.dispatch({ selection: { anchor: rangeOf(view.state.doc, problem).from }, scrollIntoView: true });
+      const anchor = rangeOf(view.state.doc, problem).from;
+      view.dispatch({ selection: { anchor }, effects: EditorView.scrollIntoView(anchor, { yMargin: 80, xMargin: 80 }) });
       view.focus();
     });
     item.append(button);

@@ -39,6 +39,8 @@ const parts = EditorView.theme({
   ".cm-completionMatchedText": { fontWeight: "700", textDecoration: "none" },
   ".cm-completionDetail": { font: prose, color: "var(--muted)" },
   ".cm-tooltip.cm-completionInfo": { padding: ".4rem .7rem", font: prose },
+  // Without room beside the list, CodeMirror would lay the description over the other suggestions.
+  ".cm-completionInfo-left-narrow, .cm-completionInfo-right-narrow": { inset: "100% auto auto 0 !important", width: "100% !important" },
   ".cm-diagnostic": { maxWidth: "min(34rem, 80vw)", margin: "0", padding: ".4rem .7rem", border: "none", font: prose },
 
   // CodeMirror draws these two with data: images, which the content security policy forbids.
