@@ -2,8 +2,9 @@
 import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
-import { bracketMatching } from "@codemirror/language";
+import { bracketMatching, type IndentContext, indentService } from "@codemirror/language";
 import { searchKeymap } from "@codemirror/search";
+import { Prec } from "@codemirror/state";
 import { drawSelection, EditorView, highlightActiveLine, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { completeManifest } from "./complete";
 import { showProblems } from "./problems";
@@ -33,6 +34,7 @@ export function enhance(textarea: HTMLTextAreaElement) {
     extensions: [
       theme,
       yaml(),
+      indentService.of(indentBelowKey),
       lineNumbers(),
       history(),
       drawSelection(),
@@ -41,6 +43,8 @@ export function enhance(textarea: HTMLTextAreaElement) {
       bracketMatching(),
       closeBrackets(),
       EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
+      // This goes before completion, so that Escape frees the Tab key also when it closes suggestions.
+      Prec.highest(keymap.of([{ key: "Escape", run: freeTab, preventDefault: true }])),
       autocompletion({ override: [completeManifest(fetchSchema())], icons: false }),
       showProblems(form, dataset.check, problems),
       keymap.of([
@@ -69,16 +73,31 @@ export function enhance(textarea: HTMLTextAreaElement) {
   });
 }
 
+/** Indents a new line after a key without a value, or after the start of a block of text. The language does all other lines. */
+function indentBelowKey(context: IndentContext, position: number): number | undefined {
+  if (context.simulatedBreak !== position) return undefined;
+  const prefix = context.lineAt(position, -1).text.match(/^( *(?:- +)*)[\w./-]+:(?: +[|>][+-]?)? *$/)?.[1];
+  return prefix === undefined ? undefined : prefix.length + context.unit;
+}
+
+/** Lets Tab leave the editor for a minute, or until another key is pressed. */
+function freeTab(view: EditorView): boolean {
+  view.setTabFocusMode(60_000);
+  return false;
+}
+
 /** Left to itself, Chromium gives the new text the look of the old with an inline style, which the content security policy forbids. */
 function typeOverSelection(event: InputEvent, view: EditorView): boolean {
   const text = event.data;
   const selected = (view.root as { getSelection?(): Selection | null }).getSelection?.(); // Only Chromium has this on a shadow root.
   if (event.inputType !== "insertText" || text === null || selected?.type !== "Range") return false;
-  // The editor may not have heard of the selection yet.
-  const range = selected.getRangeAt(0);
-  const [from, to] = [view.posAtDOM(range.startContainer, range.startOffset), view.posAtDOM(range.endContainer, range.endOffset)];
-  view.dispatch({ selection: { anchor: from, head: to } });
+  if (view.state.selection.main.empty) {
+    // The editor has not heard of the selection yet.
+    const { startContainer, startOffset, endContainer, endOffset } = selected.getRangeAt(0);
+    view.dispatch({ selection: { anchor: view.posAtDOM(startContainer, startOffset), head: view.posAtDOM(endContainer, endOffset) } });
+  }
   const { state } = view;
+  const { from, to } = state.selection.main;
   const insert = () => state.update(state.replaceSelection(text), { userEvent: "input.type", scrollIntoView: true });
   if (!state.facet(EditorView.inputHandler).some((handle) => handle(view, from, to, text, insert))) view.dispatch(insert());
   return true;
