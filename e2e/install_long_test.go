@@ -28,6 +28,10 @@ func TestInstall(t *testing.T) {
 	t.Run("reproducible", func(t *testing.T) {
 		output(t, "sh", "-c", `cd "$1" && sha256sum --check "$2/SHA256SUMS"`, "sh", release(t), dist)
 	})
+	t.Run("editor", func(t *testing.T) {
+		output(t, "sh", "-ec", `grep -q pkg:npm/%40codemirror/view "$1"/provisionr_*.cdx.json
+			tar -xzOf "$1"/provisionr_*.tar.gz --wildcards '*/editor-licenses.txt' | grep -c ^@codemirror/view`, "sh", dist)
+	})
 	t.Run("rpm", func(t *testing.T) {
 		output(t, "sh", "-ec", `rpm --root "$1" --install --nodeps --noscripts "$2"/provisionr-[0-9]*.rpm; "$1/usr/bin/provisionr" version`, "sh", t.TempDir(), dist)
 	})
