@@ -25,7 +25,7 @@ test("a pool's life without a terminal", async ({ admin: page, expectedErrors })
     await page.getByLabel("Provider").selectOption("local");
     await page.getByRole("radio", { name: /^web/ }).check();
     await press(page, "Continue");
-    await planAndApply(page, /create shop-1/);
+    await planAndApply(page, /create shop-\[1-2\]/);
     await shows(page, /Generation 1\s+done/);
   });
 
