@@ -37,7 +37,7 @@ type source struct {
 
 func readSource(root string) (*source, error) {
 	s := &source{}
-	err := filepath.WalkDir(filepath.Join(root, "server"), func(path string, d fs.DirEntry, err error) error {
+	read := func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -49,10 +49,13 @@ func readSource(root string) (*source, error) {
 		file, err := parser.ParseFile(&s.positions, path, nil, parser.SkipObjectResolution)
 		s.files = append(s.files, file)
 		return err
-	})
-	if err != nil {
-		return nil, err
 	}
+	for _, dir := range []string{"server", "internal/delivery"} {
+		if err := filepath.WalkDir(filepath.Join(root, dir), read); err != nil {
+			return nil, err
+		}
+	}
+	var err error
 	s.runStates, err = parser.ParseFile(&s.positions, filepath.Join(root, "internal/runstate/runstate.go"), nil, parser.SkipObjectResolution)
 	return s, err
 }

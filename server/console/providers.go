@@ -6,16 +6,19 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
+
+// levelOutages is the feature level from which the leader records that a provider does not answer.
+const levelOutages = 6
 
 type providerCard struct {
 	*provisionrv1.Provider
 	Type, Region, Owner, Health string
 	// WrongAccount is set while the servers' credentials reach another account.
-	WrongAccount string
+	WrongAccount error
 	// Blocked is the first machine that waits to be launched for a known reason.
 	Blocked     *provisionrv1.Machine
 	Networks    []*provisionrv1.Network
@@ -41,18 +44,21 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 		machinesAt[m.GetSpec().GetProvider()] = append(machinesAt[m.GetSpec().GetProvider()], m)
 	}
 	sharesAt := poolShares(pools.GetPools())
-	recorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= state.LevelOutages
+	recorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= levelOutages
 	var cards []providerCard
 	for _, p := range providers.GetProviders() {
 		name := nameOf(p)
 		card := providerCard{
-			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p), WrongAccount: state.AccountFault(p),
+			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p),
 			Networks: filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
 			Pools:    sharesAt[name], Phases: phaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
 			Actions: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
 		}
 		if i := slices.IndexFunc(machinesAt[name], launchIsBlocked); i >= 0 {
 			card.Blocked = machinesAt[name][i]
+		}
+		if other := p.GetStatus().GetOtherAccount(); other != "" {
+			card.WrongAccount = findings.WrongAccount(p, other)
 		}
 		card.Health = card.health(recorded)
 		cards = append(cards, card)
@@ -67,7 +73,7 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 // health takes whether a leader would have recorded an outage.
 func (c providerCard) health(recorded bool) string {
 	switch {
-	case c.WrongAccount != "":
+	case c.WrongAccount != nil:
 		return "failing"
 	case c.GetOutage() != nil && c.GetOutage().GetEnded() == nil:
 		return "unreachable"

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -87,19 +88,13 @@ func WrongAccount(p *provisionrv1.Provider, reached string) error {
 	if recorded := p.GetStatus().GetAccount(); recorded == "" || reached == "" || reached == recorded {
 		return nil
 	}
-	return wrongAccount(p, reached)
+	return findings.WrongAccount(p, reached)
 }
 
 // AccountFault says that the leader reaches another account than the provider's, and what mends that. Otherwise it returns "".
 func AccountFault(p *provisionrv1.Provider) string {
 	if other := p.GetStatus().GetOtherAccount(); other != "" {
-		return Sentence(wrongAccount(p, other))
+		return Sentence(findings.WrongAccount(p, other))
 	}
 	return ""
-}
-
-func wrongAccount(p *provisionrv1.Provider, reached string) *errs.Error {
-	name, recorded := p.GetMetadata().GetName(), p.GetStatus().GetAccount()
-	return errs.New(errs.Conflict, "provider %s reaches account %s instead of %s, so it launches and deletes nothing", name, reached, recorded).
-		WithHint("restore its settings and the servers' credentials, or give up the old account with `provisionr provider lost %s`", name)
 }
