@@ -28,7 +28,9 @@ func (s *accessService) EndSession(ctx context.Context, _ *provisionrv1.EndSessi
 	return s.written(ctx, "", deleteObject("tokens", session.Token.GetMetadata().GetName()))
 }
 
-func (s *accessService) CreateSignInLink(ctx context.Context, req *provisionrv1.CreateSignInLinkRequest) (*provisionrv1.CreateSignInLinkResponse, error) {
+func (s *accessService) CreateSignInLink(
+	ctx context.Context, req *provisionrv1.CreateSignInLinkRequest,
+) (*provisionrv1.CreateSignInLinkResponse, error) {
 	if s.SignInLink == nil {
 		return nil, errs.New(errs.Unsupported, "cannot make a link: this server has no console")
 	}
