@@ -166,6 +166,7 @@ func TestSlips(t *testing.T) {
 		"delete web.yaml":              "hint: provisionr delete -f web.yaml\n",
 		"scale web":                    "cannot run scale: SIZE is missing\nhint: usage: provisionr scale POOL SIZE\n      for example: provisionr scale web 3\n",
 		"scale -l env=prod":            "SIZE is missing",
+		"edit -l env=prod":             "KIND is missing",
 		"exec web-1":                   "COMMAND is missing",
 		"rollout pause":                "POOL or --all is missing",
 		"token create a b":             `it does not expect "b"`,

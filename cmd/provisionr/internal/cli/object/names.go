@@ -44,7 +44,7 @@ func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Res
 	case r.Fetch != nil && !slash:
 		words = words[1:]
 	case r.Fetch != nil:
-	case !slash && lookup.Exists(ctx, kind):
+	case !slash && !lookup.Lacks(ctx, kind):
 		r = Kind(string(lookup.KindOf(ctx, kind)))
 	default:
 		hint := "use one of: " + strings.Join(resourceNames(), ", ")

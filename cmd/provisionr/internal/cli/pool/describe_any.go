@@ -36,7 +36,7 @@ func describeAny(o *session.Options, pool, machine *cobra.Command) *cobra.Comman
 			}
 			first := names[0]
 			if first.Kind == "" {
-				if first.Kind = lookup.KindOf(ctx, first.Name); len(args) > 1 && !strings.Contains(args[0], "-") && !lookup.Exists(ctx, first.Name) {
+				if first.Kind = lookup.KindOf(ctx, first.Name); len(args) > 1 && !strings.Contains(args[0], "-") && lookup.Lacks(ctx, first.Name) {
 					return usage.Unknown(cmd, first.Name)
 				}
 			}

@@ -18,9 +18,10 @@ import (
 
 // Resolver looks names up for one run of a command. It lists the pools once, and the machines only of pools that are named.
 type Resolver struct {
-	client   *session.Client
-	cmd      *cobra.Command
-	pools    *provisionrv1.ListPoolsResponse
+	client *session.Client
+	cmd    *cobra.Command
+	pools  *provisionrv1.ListPoolsResponse
+	// failure is the first call that failed, after which no more are made.
 	failure  error
 	machines map[string][]*provisionrv1.Machine
 	// bySlot holds the machines that have been listed or found.
@@ -49,6 +50,9 @@ func (r *Resolver) pool(ctx context.Context, name string) *provisionrv1.Pool {
 }
 
 func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1.Machine, error) {
+	if r.failure != nil {
+		return nil, r.failure
+	}
 	if _, listed := r.machines[pool]; !listed {
 		list, err := r.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
 		if err != nil {
@@ -72,7 +76,7 @@ func (r *Resolver) machine(ctx context.Context, name string) *provisionrv1.Machi
 		_, _ = r.machinesOf(ctx, pool) // notFound reports a failure.
 		return r.bySlot[name]
 	}
-	if r.bySlot[name] == nil && machineLike(name) {
+	if r.failure == nil && r.bySlot[name] == nil && machineLike(name) {
 		m, err := r.client.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
 		if err == nil {
 			r.bySlot[name] = m
@@ -91,9 +95,9 @@ func (r *Resolver) KindOf(ctx context.Context, name string) Kind {
 	return Machine
 }
 
-// Exists reports whether a bare name is a pool's or a machine's.
-func (r *Resolver) Exists(ctx context.Context, name string) bool {
-	return r.machine(ctx, name) != nil || r.pool(ctx, name) != nil
+// Lacks reports whether the servers have answered that a bare name is neither a pool's nor a machine's.
+func (r *Resolver) Lacks(ctx context.Context, name string) bool {
+	return r.machine(ctx, name) == nil && r.pool(ctx, name) == nil && r.failure == nil
 }
 
 func (r *Resolver) isTarget(ctx context.Context, word string) bool {

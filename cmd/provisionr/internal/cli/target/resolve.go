@@ -96,6 +96,9 @@ func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]strin
 			return nil, err
 		}
 	}
+	if r.failure != nil {
+		return nil, r.failure
+	}
 	if len(targets) > 1 || Selects(r.cmd) || v.Checked {
 		if targets, err = r.narrow(ctx, targets); err != nil {
 			return nil, err

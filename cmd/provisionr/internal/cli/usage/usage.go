@@ -41,7 +41,7 @@ func check(cmd *cobra.Command, accepts cobra.PositionalArgs, args []string) erro
 	}
 	for n := len(args) + 1; n <= maxRequired; n++ {
 		if accepts(cmd, append(slices.Clone(args), make([]string, n-len(args))...)) == nil {
-			return Missing(cmd, lacking(cmd, len(args), n))
+			return Missing(cmd, lacking(cmd, len(args)))
 		}
 	}
 	n := len(args) - 1
@@ -101,7 +101,7 @@ func required(cmd *cobra.Command) []string {
 }
 
 // lacking names the first argument that is missing, if a command has some and needs more.
-func lacking(cmd *cobra.Command, has, needs int) string {
+func lacking(cmd *cobra.Command, has int) string {
 	words := required(cmd)
 	var placeholders []string
 	for i, word := range words {
@@ -110,9 +110,11 @@ func lacking(cmd *cobra.Command, has, needs int) string {
 			placeholders = append(placeholders, word)
 		}
 	}
-	// Counted from the end, because --selector can stand for the first.
-	if i := len(placeholders) - (needs - has); i >= 0 {
-		return placeholders[i]
+	if cmd.Flags().Changed("selector") && !slices.Contains(placeholders, "KIND") {
+		has++ // It stands for the first.
+	}
+	if has < len(placeholders) {
+		return placeholders[has]
 	}
 	return "an argument"
 }
