@@ -35,7 +35,8 @@ test("a pool's life without a terminal", async ({ admin: page, expectedErrors })
     const changed = (await manifest(page))
       .replace(/^( *)- path:/m, `$1- {path: ${conf}, content: "client_max_body_sise 32m;"}\n$&`)
       .replace(/^( *)- name: nginx$/m, `$&\n$1  restartOn: [${conf}]`);
-    await page.locator(".cm-content").fill(changed);
+    await page.locator(".cm-content").press("Control+a");
+    await page.keyboard.insertText(changed);
     await planAndApply(page, /restart nginx/);
     await shows(page, /Generation 2\s+halted/);
     await expect(page.locator(".waves .bad")).toHaveCount(1);

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -138,11 +139,11 @@ func stopProcess(ctx context.Context, file, data string) error {
 		return nil
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil || !runsCluster(pid, data) {
+	if err != nil || !runsCluster(pid, file, data) {
 		return nil
 	}
 	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, data) {
+	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, file, data) {
 		return nil
 	}
 	if err != nil {
@@ -164,9 +165,9 @@ func stopProcess(ctx context.Context, file, data string) error {
 }
 
 // runsCluster reports whether a process serves the data directory, and has not merely reused the process ID.
-func runsCluster(pid int, data string) bool {
+func runsCluster(pid int, file, data string) bool {
 	link, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	if err != nil || !strings.HasPrefix(filepath.Base(link), "provisionr") {
+	if err != nil || !strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file) {
 		return false
 	}
 	if text, err := os.ReadFile(filepath.Join(data, pidFile)); err == nil && strings.TrimSpace(string(text)) == strconv.Itoa(pid) {
@@ -174,6 +175,15 @@ func runsCluster(pid int, data string) bool {
 	}
 	command, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && strings.Contains(string(command), data)
+}
+
+// hasOpen reports whether a process has a file open. One that runs a cluster has its pid file, whatever its program is called.
+func hasOpen(pid int, file string) bool {
+	wanted, err := os.Stat(file)
+	return err == nil && slices.ContainsFunc(globIn(fmt.Sprintf("/proc/%d/fd", pid), "*"), func(fd string) bool {
+		open, err := os.Stat(fd)
+		return err == nil && os.SameFile(open, wanted)
+	})
 }
 
 // cleanHost removes what providers made on this host.

@@ -3,7 +3,9 @@ package host
 import (
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"testing/fstest"
 
@@ -63,5 +65,28 @@ func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 	}
 	if own, other := exists(dir+"/a[1]"), exists(dir+"/a1/s1/log"); own || !other {
 		t.Errorf("the named cluster exists: %t, the other one: %t", own, other)
+	}
+}
+
+func TestDownKnowsARenamedProgramByItsPidFile(t *testing.T) {
+	dir := t.TempDir()
+	file, err := os.Create(filepath.Join(dir, pidFile))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for _, files := range [][]*os.File{nil, {file}} {
+		other := exec.CommandContext(t.Context(), "sleep", "60")
+		other.ExtraFiles = files
+		if err := other.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = other.Wait() })
+		if err := os.WriteFile(file.Name(), []byte(strconv.Itoa(other.Process.Pid)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := runsCluster(other.Process.Pid, file.Name(), dir), files != nil; got != want {
+			t.Errorf("with %d open files it runs the cluster: %t", len(files), got)
+		}
 	}
 }
