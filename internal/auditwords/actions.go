@@ -34,10 +34,10 @@ type Action struct {
 	machines []string
 }
 
-// Actions joins the start and the end of each stream, and a caller's successive reads of the same thing: a page of logs makes several
-// calls on each machine. Both lists are oldest first.
+// Actions joins the start and the end of each stream, the steps of a copy, and a caller's successive reads of the same thing: a page
+// of logs makes several calls on each machine. Both lists are oldest first.
 func Actions(records []*provisionrv1.AuditRecord) (actions []*Action) {
-	for _, a := range calls(records) {
+	for _, a := range joinCopies(calls(records)) {
 		if a.target.logs && (a.Outcome == string(errs.Canceled) || a.Outcome == started) {
 			a.Outcome = ok // Logs are followed until the reader leaves.
 		}
@@ -74,6 +74,45 @@ func calls(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	return actions
 }
 
+// joinCopies makes one action of the steps of each copy, whatever others did between them.
+func joinCopies(calls []*Action) (actions []*Action) {
+	type transfer struct{ credential, caller, machines, path, name, id string }
+	open := map[transfer]*Action{}
+	for _, a := range calls {
+		r, step := a.Records[0], a.target.step
+		key := transfer{r.GetCredential(), r.GetCaller().GetName(), a.target.fields["machines"], step.Path, step.Name, step.ID}
+		first := open[key]
+		if first == nil || !first.awaits(a) {
+			if actions = append(actions, a); step.Kind != "" {
+				open[key] = a
+			}
+			continue
+		}
+		if first.Records = append(first.Records, a.Records...); step.Kind == "clean" {
+			delete(open, key)
+		} else {
+			first.target.step, first.target.fetched, first.Outcome = step, step.Kind == "read", a.Outcome
+		}
+	}
+	return actions
+}
+
+// awaits reports whether a step can be the next of a copy. One that repeats a finished copy gets a row of its own.
+func (a *Action) awaits(next *Action) bool {
+	last, kind := a.target.step.Kind, next.target.step.Kind
+	pause := next.Records[0].GetTime().AsTime().Sub(a.Records[len(a.Records)-1].GetTime().AsTime())
+	return pause <= sitting && (last == "part" || last == "commit" && kind == "clean" || last == "mode" && kind == "read")
+}
+
+// Mentions reports whether a text is in an action's words, without their backquotes, or in its records. Case does not count.
+func (a *Action) Mentions(text string) bool {
+	plain := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "`", "")) }
+	text = plain(text)
+	return strings.Contains(plain(a.Words), text) || slices.ContainsFunc(a.Records, func(r *provisionrv1.AuditRecord) bool {
+		return strings.Contains(plain(r.GetTarget()+"\n"+r.GetCredential()+"\n"+r.GetRemote()), text)
+	})
+}
+
 func (a *Action) continuedBy(next *Action) bool {
 	x, y := a.Records[len(a.Records)-1], next.Records[0]
 	sameCaller := x.GetCredential() == y.GetCredential() && x.GetCaller().GetName() == y.GetCaller().GetName()
@@ -88,7 +127,7 @@ func (a *Action) continuedBy(next *Action) bool {
 
 func (a *Action) describe() {
 	if len(a.machines) > 1 {
-		a.target.fields["machines"] = fold.Names(a.machines)
+		a.target.fields["machines"] = spaced(fold.Names(a.machines))
 	}
 	first := a.Records[0]
 	phrase := a.target.phrase(first)

@@ -1,11 +1,13 @@
 package auditwords
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/provisionr/provisionr/internal/filecopy"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -34,6 +36,7 @@ func TestWords(t *testing.T) {
 		"AnswerApproval ok name=deploy-1 approve=false":       "rejected run deploy-1: ok",
 		"SteerWorkflowRun ok name=deploy-1 action=retry":      "retried run deploy-1: ok",
 		"CreateToken ok name=ci role=viewer issued=token/ci":  "created token ci with the role viewer: ok",
+		`Exec ok selector=a-[1,3],pool/b command=["id"]`:      "ran `id` on a-[1,3], pool b: ok",
 		"GetRollout denied pool=db":                           "tried to get rollout in pool db: denied",
 		`Exec ok selector=pool/web command=["sh" "-c" "a|b"]`: "ran `a|b` on pool web: ok",
 		`Exec ok selector=all command=["echo" "{name} [b]"]`:  "ran `echo '{name} [b]'` on all machines: ok",
@@ -67,5 +70,35 @@ func TestAPageOfLogsIsOneAction(t *testing.T) {
 		read("started", "web-1", follow), read("started", "web-2", follow), read("canceled", "web-1", follow), read("started", "web-1", `"--all"`))
 	if diff := cmp.Diff([]string{"read the logs of nginx on web-[1-2]: ok", "read the logs on web-1: ok"}, got); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func ran(command []string) string { return fmt.Sprintf("Exec ok selector=web-1 command=%q", command) }
+
+func TestACopyIsOneAction(t *testing.T) {
+	step := func(kind, id string, args ...string) string {
+		return ran(filecopy.Command(kind, "/etc/", append([]string{"motd", id}, args...)...))
+	}
+	got := told(step("part", "a", "0000"), "PauseRollout ok", step("commit", "a", strings.Repeat("f", 64), "644"), step("clean", "a"),
+		step("part", "b", "0000"), step("clean", "b"), ran(filecopy.Command("mode", "/a")), ran(filecopy.Read("/a")), ran(filecopy.Read("/a")))
+	want := []string{
+		"copied motd to /etc/ on web-1: ok", "paused all rollouts: ok", "started to copy motd to /etc/ on web-1: ok",
+		"copied /a from web-1: ok", "ran `cat -- /a` on web-1: ok",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestNoOtherCommandPassesForACopy(t *testing.T) {
+	otherScript := filecopy.Command("mode", "/a")
+	otherScript[4] += "reboot"
+	for _, command := range [][]string{
+		otherScript, filecopy.Command("clean", "/a", "a", "x/../../../etc"), filecopy.Command("part", "/a", "a", "x", "../../../etc/passwd"),
+		filecopy.Command("part", "/a", "a/x", "0"), filecopy.Command("commit", "/a", "a", "x", strings.Repeat("f", 64), "4755"),
+	} {
+		if got := told(ran(command))[0]; !strings.HasPrefix(got, "ran `env") {
+			t.Errorf("%q: %s", command[5:], got)
+		}
 	}
 }

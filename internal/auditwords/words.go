@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/filecopy"
 	"github.com/provisionr/provisionr/internal/journal"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -85,6 +86,14 @@ var words = map[string]string{
 	"DeleteToken":       "revoke token {name}",
 }
 
+// copyWords are for a copy that got as far as a step.
+var copyWords = map[string]string{
+	"part":   "start to copy {file} to {path} on {machines}",
+	"commit": "copy {file} to {path} on {machines}",
+	"clean":  "clean up after copying {file} to {path} on {machines}",
+	"mode":   "start to copy {path} from {machines}",
+}
+
 // Known reports whether a method has words of its own. Others are described by their name.
 func Known(method string) bool { return words[path.Base(method)] != "" }
 
@@ -94,6 +103,7 @@ const maxShown = 300
 var (
 	placeholder = regexp.MustCompile(`\[[^]]*\]|\{\w+\}`)
 	capital     = regexp.MustCompile(`\B[A-Z]`)
+	separator   = regexp.MustCompile(`\[[^]]*\]|, ?`)
 )
 
 // target is the parsed target of a record.
@@ -101,6 +111,10 @@ type target struct {
 	fields map[string]string
 	// logs is true if the command only reads the journal.
 	logs bool
+	// step is set if the command is part of a copy. In an action of several commands, it is the last that does more than clean up.
+	step filecopy.Step
+	// fetched is true if the step read has followed the step mode. Alone, it is just cat.
+	fetched bool
 }
 
 func parseTarget(s string) target {
@@ -119,7 +133,7 @@ func parseTarget(s string) target {
 		f["objects"] = text.Few(objects)
 	}
 	f["kind"] = noun(f["kind"])
-	f["machines"] = strings.ReplaceAll(cmp.Or(f["machine"], f["selector"], f["name"]), "pool/", "pool ")
+	f["machines"] = spaced(strings.ReplaceAll(cmp.Or(f["machine"], f["selector"], f["name"]), "pool/", "pool "))
 	if f["machines"] == "all" {
 		f["machines"] = "all machines"
 	}
@@ -127,12 +141,26 @@ func parseTarget(s string) target {
 		f["rollout"] = "the rollout of pool " + f["pool"]
 	}
 	command, whole := unquote(quoted)
+	if whole {
+		t.step = filecopy.Parse(command)
+		f["path"], f["file"] = typed([]string{t.step.Path}), typed([]string{t.step.Name})
+	}
 	units, reads := journal.Reads(command)
 	t.logs, f["units"], f["command"] = reads && whole, strings.Join(units, ", "), typed(command)
 	if !whole {
 		f["command"] += " ..."
 	}
 	return t
+}
+
+// spaced puts a space after the commas between names, but not within a range such as web-[1,3].
+func spaced(names string) string {
+	return separator.ReplaceAllStringFunc(names, func(match string) string {
+		if match[0] == ',' {
+			return ", "
+		}
+		return match
+	})
 }
 
 func noun(kind string) string {
@@ -179,6 +207,10 @@ func (t target) phrase(r *provisionrv1.AuditRecord) string {
 		return "call the API"
 	case t.logs:
 		pattern = "read the logs[ of {units}] on {machines}"
+	case t.fetched:
+		pattern = "copy {path} from {machines}"
+	case copyWords[t.step.Kind] != "":
+		pattern = copyWords[t.step.Kind]
 	case pattern == "": // Reads are recorded when they are refused.
 		pattern = strings.ToLower(capital.ReplaceAllString(method, " $0")) + "[ {machines}][ in pool {pool}]"
 	}
@@ -205,7 +237,7 @@ func (t target) fill(pattern string) (filled string, complete bool) {
 
 var irregular = map[string]string{
 	"get": "got", "hold": "held", "read": "read", "retry": "retried", "run": "ran", "send": "sent", "set": "set", "skip": "skipped",
-	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled",
+	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled", "copy": "copied",
 }
 
 // past puts a phrase into the past tense.

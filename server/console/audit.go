@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/auditwords"
 	"github.com/provisionr/provisionr/internal/linediff"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -46,13 +48,28 @@ func auditPage(ctx context.Context, r *request) (*page, error) {
 	search := &provisionrv1.ListAuditRecordsRequest{
 		User: r.FormValue("user"), Method: r.FormValue("call"), Outcome: r.FormValue("outcome"), Text: r.FormValue("q"), Limit: maxAuditRecords,
 	}
-	list, err := r.cluster.ListAuditRecords(ctx, search)
+	actions, err := r.searchAudit(ctx, search)
 	var rows []auditRow
-	for _, a := range reversed(auditwords.Actions(list.GetRecords())) {
+	for _, a := range reversed(actions) {
 		rows = append(rows, auditRow{a, a.Records[0], head(a.Records, maxRowRecords), max(0, len(a.Records)-maxRowRecords)})
 	}
 	return &page{
 		view: "audit", Title: "Audit", Subtitle: "Who did what through this server. Each server keeps its own trail.",
 		Command: command("audit trail"), Data: auditView{search, paginate(r.URL, "page", rows)},
 	}, err
+}
+
+// searchAudit looks for the text in the words and records of the latest actions. Before those it looks in the records alone, because the API
+// knows no words.
+func (r *request) searchAudit(ctx context.Context, search *provisionrv1.ListAuditRecordsRequest) ([]*auditwords.Action, error) {
+	query := proto.CloneOf(search)
+	query.Text = ""
+	list, err := r.cluster.ListAuditRecords(ctx, query)
+	records := list.GetRecords()
+	if search.Text != "" && len(records) == maxAuditRecords {
+		query.Text, query.Until = search.Text, records[0].GetTime()
+		list, err = r.cluster.ListAuditRecords(ctx, query)
+		records = append(list.GetRecords(), records...)
+	}
+	return filter(auditwords.Actions(records), func(a *auditwords.Action) bool { return a.Mentions(search.Text) }), err
 }

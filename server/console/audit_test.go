@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/auditwords"
@@ -41,6 +42,27 @@ func TestAuditShowsWordsAndFoldsTheRecord(t *testing.T) {
 	}
 	expect(t, f.send("GET", "/audit"), http.StatusOK, `<summary>ran <code>up\u202etime</code> on pool web</summary>`)
 	expect(t, f.send("GET", "/audit"), http.StatusOK, "/provisionr.v1.MachineService/Exec ok")
+}
+
+func TestAuditFilterFindsWordsAndOlderRecords(t *testing.T) {
+	f := newFixture(t)
+	ran := func(program string) []*provisionrv1.AuditRecord {
+		return []*provisionrv1.AuditRecord{{
+			Caller: &provisionrv1.Caller{}, Method: provisionrv1.MachineService_Exec_FullMethodName, Outcome: "ok",
+			Target: `selector=a command=["` + program + `"]`,
+		}}
+	}
+	f.answer = func(req, resp any) error {
+		if list, ok := resp.(*provisionrv1.ListAuditRecordsResponse); ok {
+			if list.Records = ran("older"); req.(*provisionrv1.ListAuditRecordsRequest).Text == "" {
+				list.Records = append(ran("cat"), slices.Repeat(ran("id"), maxAuditRecords-1)...)
+			}
+		}
+		return nil
+	}
+	for q, want := range map[string]string{"Ran+cat": "<code>cat<", "%22cat%22": "<code>cat<", "older": "<code>older<", "undid": "No record matches"} {
+		expect(t, f.send("GET", "/audit?q="+q), http.StatusOK, want)
+	}
 }
 
 func TestNamesShowTheTTLThatIsServed(t *testing.T) {

@@ -3,7 +3,6 @@ package machine
 import (
 	"context"
 	"crypto/sha256"
-	_ "embed"
 	"errors"
 	"fmt"
 	"io"
@@ -25,10 +24,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/filecopy"
 )
-
-//go:embed cp.sh
-var copyScript string
 
 // maxUpload bounds a file that is copied to machines, in bytes. Each MiB of it is one call.
 const maxUpload = 1 << 30
@@ -80,9 +77,9 @@ For directories and files above 1 GiB, use scp or rsync after "provisionr ssh se
 	return cmd
 }
 
-// copyStep runs a step of copyScript. The step and path come first, so that they appear in the audit trail.
+// copyStep runs a step of a copy on machines.
 func copyStep(ctx context.Context, c *session.Client, s render.Streams, selector string, stdin []byte, step, path string, args ...string) error {
-	command := append([]string{"env", "PROVISIONR_CP=" + step + " " + path, "sh", "-c", copyScript, "cp", step, path}, args...)
+	command := filecopy.Command(step, path, args...)
 	request := &provisionrv1.ExecRequest{Selector: selector, Command: command, Stdin: stdin, Timeout: durationpb.New(10 * time.Minute)}
 	return execute(ctx, c, request, targets{many: selectsMany(selector)}.printer(s, ordered))
 }
@@ -131,7 +128,7 @@ func download(ctx context.Context, c *session.Client, s render.Streams, machine,
 	if err != nil {
 		return errs.New(errs.Internal, "cannot read the mode of %s: %w", from, err)
 	}
-	request := &provisionrv1.ExecRequest{Selector: machine, Command: []string{"cat", "--", from}, Timeout: durationpb.New(maxExecTime)}
+	request := &provisionrv1.ExecRequest{Selector: machine, Command: filecopy.Read(from), Timeout: durationpb.New(maxExecTime)}
 	return replaceFile(to, fs.FileMode(mode).Perm(), func(w io.Writer) error {
 		return execute(ctx, c, request, newExecPrinter(render.Streams{Out: w, Err: s.Err}, verbatim, nil))
 	})

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/provisionr/provisionr/internal/filecopy"
 )
 
 func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
@@ -40,7 +42,8 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 		{"part", "0000", "ne", "old", false}, {"commit", commit, "", "old", true},
 		{"part", "0001", "w", "old", false}, {"part", "0001", "w", "old", false}, {"commit", commit, "", "new", false},
 	} {
-		cmd := exec.Command("sh", append([]string{"-c", copyScript, "cp", tt.step, dir, name, "id"}, strings.Fields(tt.args)...)...)
+		command := filecopy.Command(tt.step, dir, append([]string{name, "id"}, strings.Fields(tt.args)...)...)
+		cmd := exec.Command(command[0], command[1:]...)
 		cmd.Stdin = strings.NewReader(tt.stdin)
 		if out, err := cmd.CombinedOutput(); (err != nil) != tt.fails {
 			t.Fatalf("%s: %v\n%s", tt.step, err, out)
