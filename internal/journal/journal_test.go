@@ -11,7 +11,7 @@ import (
 
 func TestCommands(t *testing.T) {
 	q := Query{Units: []string{"a", "b"}, Grep: "x y", Since: time.UnixMicro(5000007), Until: time.Unix(9, 0), Lines: 3}
-	const want = "journalctl --no-pager --no-hostname --utc --output=short-iso --unit=a --unit=b " +
+	const want = "journalctl --no-pager --all --no-hostname --utc --output=short-iso --unit=a --unit=b " +
 		"--grep=x y --since=@5.000007 --until=@9.000000 --lines=3"
 	if got := strings.Join(q.Text(), " "); got != want {
 		t.Errorf("got %s\nwant %s", got, want)
@@ -19,6 +19,12 @@ func TestCommands(t *testing.T) {
 	q = Query{Since: q.Since, Cursor: "s=1", Follow: true, Lines: All}
 	if got := strings.Join(q.JSON(), " "); !strings.HasSuffix(got, "_COMM --cursor=s=1 --follow --lines=all") {
 		t.Errorf("resuming is %s", got)
+	}
+}
+
+func TestAnyCaseSpellsOutWhatIsNotASCII(t *testing.T) {
+	if got, want := AnyCase("ärger. Σ日"), `(?i)(?:ä|Ä)rger\. (?:Σ|ς|σ)日`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

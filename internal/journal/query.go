@@ -6,10 +6,12 @@ package journal
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 )
 
 const (
@@ -36,8 +38,27 @@ type Query struct {
 	Follow bool
 }
 
-// Text returns the command that prints the entries for people, with times in UTC.
-func (q Query) Text() []string { return q.command("--no-hostname", "--utc", "--output=short-iso") }
+// AnyCase returns the value of [Query.Grep] that finds a text in any case. journalctl matches bytes, so it knows the cases of ASCII only.
+// The others are spelt out, since in UTF mode a line with an invalid byte would end the search.
+func AnyCase(text string) string {
+	pattern := "(?i)"
+	for _, r := range text {
+		cases := regexp.QuoteMeta(string(r))
+		if r > unicode.MaxASCII && unicode.SimpleFold(r) != r {
+			for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+				cases += "|" + string(other)
+			}
+			cases = "(?:" + cases + ")"
+		}
+		pattern += cases
+	}
+	return pattern
+}
+
+// Text returns the command that prints the entries for people, with times in UTC. Its output may have any bytes, terminal codes included.
+func (q Query) Text() []string {
+	return q.command("--all", "--no-hostname", "--utc", "--output=short-iso")
+}
 
 // JSON returns the command that prints the entries for a [Decoder]. Unless it follows, the newest come first: only in that order does
 // every version of journalctl apply Lines after Grep, Since and Until.

@@ -1,8 +1,10 @@
 package machine
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/journal"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // maxExecTime is the servers' limit for one Exec call.
@@ -43,8 +46,8 @@ For a machine whose agent is not connected, use "provisionr console".`,
   provisionr logs pool/web nginx --follow`,
 		ValidArgsFunction: object.CompleteSelector(o),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if f.all && len(args) > 1 {
-				return errs.New(errs.Invalid, "cannot combine --all with the unit %s", args[1]).WithHint("leave one of them out")
+			if err := f.check(args[1:]); err != nil {
+				return err
 			}
 			t, err := resolveTargets(ctx, c, args[0])
 			if err != nil {
@@ -60,7 +63,10 @@ For a machine whose agent is not connected, use "provisionr console".`,
 			}
 			hintUnits(ctx, c, o.Streams, t.sample(args[0]), args[1:])
 			request := &provisionrv1.ExecRequest{Selector: args[0], Command: f.command(args[1:]), Timeout: durationpb.New(timeout)}
-			return execute(ctx, c, request, t.printer(o.Streams, l))
+			streams, out := o.Streams, &plainWriter{to: o.Streams.Out}
+			streams.Out = out
+			defer out.flush()
+			return execute(ctx, c, request, t.printer(streams, l))
 		}),
 	}
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "stream new entries until Ctrl-C, for at most an hour")
@@ -70,6 +76,40 @@ For a machine whose agent is not connected, use "provisionr console".`,
 	usage.Moment(cmd, &f.until, "until", "only entries before")
 	cmd.Flags().StringVar(&f.grep, "grep", "", "only entries that match this regular expression; case counts if it has capitals")
 	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.Leading}.Bind(o, cmd)
+}
+
+func (f logFlags) check(units []string) error {
+	switch {
+	case f.all && len(units) > 0:
+		return errs.New(errs.Invalid, "cannot combine --all with the unit %s", units[0]).WithHint("leave one of them out")
+	case f.follow && !f.until.IsZero():
+		return errs.New(errs.Invalid, "cannot combine --follow with --until").WithHint("leave one of them out")
+	}
+	return nil
+}
+
+// plainWriter passes on text without what would control a terminal. It waits for the end of a line, since a write may end within a character.
+type plainWriter struct {
+	to   io.Writer
+	rest []byte
+}
+
+func (w *plainWriter) Write(p []byte) (int, error) {
+	w.rest = append(w.rest, p...)
+	end := bytes.LastIndexByte(w.rest, '\n') + 1
+	if len(w.rest)-end > maxLine {
+		end = len(w.rest)
+	}
+	_, err := io.WriteString(w.to, text.Plain(string(w.rest[:end])))
+	w.rest = w.rest[end:]
+	return len(p), err
+}
+
+// flush ends a line that was cut off.
+func (w *plainWriter) flush() {
+	if len(w.rest) > 0 {
+		fmt.Fprintln(w)
+	}
 }
 
 func (f logFlags) command(units []string) []string {

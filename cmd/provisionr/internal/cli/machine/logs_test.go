@@ -19,3 +19,20 @@ func TestLogsSearchTheWholeJournalUnlessLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestLogsCannotBeFollowedUntilATime(t *testing.T) {
+	if (logFlags{follow: true, until: time.Unix(9, 0)}).check(nil) == nil {
+		t.Error("no error")
+	}
+}
+
+func TestLogsDoNotControlTheTerminal(t *testing.T) {
+	var got strings.Builder
+	w := &plainWriter{to: &got}
+	for _, b := range []byte("gr\xfcn\r\n\x1b[2Jgrün\a") {
+		w.Write([]byte{b})
+	}
+	if w.flush(); got.String() != "gr\uFFFDn\ngrün\n" {
+		t.Errorf("got %q", got.String())
+	}
+}
