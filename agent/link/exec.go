@@ -3,6 +3,8 @@ package link
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -23,17 +25,21 @@ type execs struct {
 	running map[string]context.CancelFunc
 }
 
-func (e *execs) add(id string, cancel context.CancelFunc) bool {
+func (e *execs) add(id string, cancel context.CancelFunc) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, twice := e.running[id]; twice || len(e.running) >= maxExecs {
-		return false
+	if _, twice := e.running[id]; twice {
+		return errors.New("a command with the same id is running on this machine")
+	}
+	if len(e.running) >= maxExecs {
+		return fmt.Errorf("too many commands at once: this machine runs %d, and each log that is followed is one; "+
+			"close Logs pages of the console, end `provisionr logs --follow`, or wait for other commands", maxExecs)
 	}
 	if e.running == nil {
 		e.running = make(map[string]context.CancelFunc)
 	}
 	e.running[id] = cancel
-	return true
+	return nil
 }
 
 func (e *execs) remove(id string) {
@@ -63,9 +69,9 @@ func (s *session) exec(ctx context.Context, e *agentv1.Exec) error {
 		timeout = min(e.Timeout.AsDuration(), maxExecTimeout)
 	}
 	run, cancel := context.WithCancel(ctx)
-	if !s.execs.add(e.Id, cancel) {
+	if err := s.execs.add(e.Id, cancel); err != nil {
 		cancel()
-		return fail("too many commands at once on this machine, or one with the same id")
+		return fail(err.Error())
 	}
 	s.Logger.Info("running a command for an operator", "id", e.Id, "program", e.Command[0])
 	s.tasks.Go(func() {

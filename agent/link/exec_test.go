@@ -86,7 +86,7 @@ func TestExecBoundAndCancel(t *testing.T) {
 		in.Give(t, exec(id, time.Minute, "sleep", "1000"))
 	}
 	in.Give(t, exec("ninth", time.Minute, "true"))
-	if e := collect(t, in, 1)["ninth"]; !strings.Contains(e.err, "too many") {
+	if e := collect(t, in, 1)["ninth"]; !strings.Contains(e.err, "close Logs pages") {
 		t.Errorf("ninth: %+v", e)
 	}
 	for _, id := range ids {
