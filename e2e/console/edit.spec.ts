@@ -31,6 +31,9 @@ test("the browser's Back button keeps an edit, and what it began with", async ({
   await page.getByRole("textbox", { name: "Manifest" }).fill((await text.inputValue()).replace("size: 0", "size: 3 # mine"));
   await press(page, "Plan");
   await shows(page, "spec.size: 0 -> 3");
+  const asked = page.waitForEvent("dialog").then((dialog) => dialog.dismiss().then(() => dialog.type()));
+  await page.getByLabel("Breadcrumb").getByRole("link").first().click({ noWaitAfter: true });
+  expect(await asked).toBe("beforeunload");
   cli(["scale", "edited", "1", "--yes"]);
   await page.goBack();
   await expect(page.locator(".cm-content")).toContainText("# mine");

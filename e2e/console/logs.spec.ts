@@ -51,14 +51,16 @@ test("logs follow, keep the reader's place, resume exactly and end with the page
 
 test("a command runs once, and is audited in words", async ({ admin: page }) => {
   const file = `/run/counted-${Date.now()}`;
-  const command = `echo >>${file}; exit 3`;
   await page.goto("/machines/zk-1/exec");
-  await page.getByLabel("Command").fill(command);
-  await press(page, "Run as root on 1 machine");
+  await page.getByLabel("Command").fill(`echo >>${file}`);
+  await page.keyboard.press("Enter");
+  await page.keyboard.type("exit 3");
+  await page.keyboard.press("Control+Enter");
+  await page.waitForURL(/run=/);
   await shows(page, /1 failed.*zk-1.*exit 3/s);
   await page.reload();
   await shows(page, /1 failed/);
   expect(onMachine(`wc -l <${file}`).trim()).toBe("1");
-  await page.goto("/audit");
-  await expect(page.locator("summary", { hasText: `ran ${command} on zk-1` })).toHaveCount(1);
+  await page.goto("/audit?q=ran+echo");
+  await expect(page.locator("summary", { hasText: `ran echo >>${file}\\nexit 3 on zk-1` })).toHaveCount(1);
 });

@@ -69,7 +69,7 @@ func execPage(list machineLister) handler {
 			if err == nil {
 				return done(v.Path+"?"+url.Values{"run": {id}}.Encode(), ""), nil
 			}
-			v.Command, v.Timeout = r.PostFormValue("command"), r.PostFormValue("timeout")
+			v.Command, v.Timeout = unixLines(r.PostFormValue("command")), r.PostFormValue("timeout")
 			p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
 		} else if r.Form.Has("run") {
 			p.Error = r.showCommand(v)
@@ -124,13 +124,13 @@ func (r *request) submitCommand(ctx context.Context, t *execTarget) (id string, 
 		}
 		return id, nil
 	}
-	line, limit := strings.TrimSpace(r.PostFormValue("command")), r.PostFormValue("timeout")
-	id = digest([]string{r.PostFormValue("request"), line, limit})
+	script, limit := strings.TrimSpace(unixLines(r.PostFormValue("command"))), r.PostFormValue("timeout")
+	id = digest([]string{r.PostFormValue("request"), script, limit})
 	timeout, _ := time.ParseDuration(limit)
 	switch {
 	case r.commands.Find(r.commandKey(id)) != nil:
 		return id, nil
-	case line == "" || len(line) > maxCommand || strings.ContainsRune(line, 0):
+	case script == "" || len(script) > maxCommand || strings.ContainsRune(script, 0):
 		return "", errs.New(errs.Invalid, "command must be text of 1 to %d bytes", maxCommand).WithHint("use a workflow for a longer script")
 	case !slices.Contains(execTimeouts, limit):
 		return "", errs.New(errs.Invalid, "timeout must be one of %s", strings.Join(execTimeouts, ", "))
@@ -138,7 +138,7 @@ func (r *request) submitCommand(ctx context.Context, t *execTarget) (id string, 
 		return "", errs.New(errs.Conflict, "the machines have changed since the form was shown, so nothing was run").
 			WithHint("check them, and run the command again")
 	}
-	req := &provisionrv1.ExecRequest{Selector: t.selector, Command: []string{"sh", "-c", line}, Timeout: durationpb.New(timeout)}
+	req := &provisionrv1.ExecRequest{Selector: t.selector, Command: []string{"sh", "-c", script}, Timeout: durationpb.New(timeout)}
 	run, err := r.commands.Start(ctx, r.commandKey(id), r.machines, req, len(t.running))
 	if err == nil {
 		run.Wait(ctx, quickCommand)

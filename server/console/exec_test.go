@@ -145,6 +145,25 @@ func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 	expect(t, f.send("GET", strings.Replace(location, "web", "db", 1)), http.StatusOK, "is not here")
 }
 
+func TestLinesRunAsAScript(t *testing.T) {
+	f, got := newFixture(t).withMachines(1), ""
+	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, _ func(*provisionrv1.ExecResponse)) {
+		got = req.Command[2]
+	}
+	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "rm -f a\r\nls b\r\n"))
+	if expect(t, w, http.StatusOK, ">rm -f a\nls b</textarea>"); got != "rm -f a\nls b" {
+		t.Errorf("ran %q", got)
+	}
+}
+
+func TestTextParametersTakeLines(t *testing.T) {
+	parameters := []*provisionrv1.WorkflowParameter{{Name: "sql"}, {Name: "note", Type: "text"}}
+	fields, _ := parameterFields(&provisionrv1.WorkflowSpec{Parameters: parameters}, nil)
+	if fields[0].Type != "textarea" || fields[1].Type != "textarea" {
+		t.Errorf("got %+v", fields)
+	}
+}
+
 func TestBadCommandFormsRunNothing(t *testing.T) {
 	f := newFixture(t).withMachines(3)
 	f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) {
@@ -155,7 +174,7 @@ func TestBadCommandFormsRunNothing(t *testing.T) {
 	form := f.execForm("/pools/web/exec", "keep my words")
 	expect(t, f.send("POST", "/pools/web/exec?"+form.Encode(), "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "cross-origin")
 	w, _ = f.withMachines(4).submitExec("/pools/web/exec", form)
-	expect(t, w, errs.Conflict.HTTPStatus(), `value="keep my words"`)
+	expect(t, w, errs.Conflict.HTTPStatus(), ">keep my words</textarea>")
 	form.Set("timeout", "2h")
 	w, _ = f.submitExec("/pools/web/exec", form)
 	expect(t, w, http.StatusBadRequest, "timeout must be one of")

@@ -41,6 +41,8 @@ type logsView struct {
 	Lines []logLine
 	// Problems say why machines are missing.
 	Problems []string
+	// Empty is true if a machine has answered, and there are no lines.
+	Empty bool
 	// Unknown is true if no unit has the name, and Meant leads to a similar one.
 	Unknown bool
 	Meant   link
@@ -140,7 +142,7 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 		v.Lines = v.Lines[len(v.Lines)-logLines:]
 		v.Earlier = r.logsWith("until", v.Lines[0].time.Add(-time.Microsecond).Format(momentLayout))
 	}
-	if len(v.Lines) == 0 && answered != nil && v.Unit != "" && v.Unit != allUnits {
+	if v.Empty = len(v.Lines) == 0 && answered != nil; v.Empty && v.Unit != "" && v.Unit != allUnits {
 		v.Meant.Text, v.Unknown = r.journalOf(answered).Unknown(ctx, v.Unit, unitsOf(pool)...)
 		v.Meant.URL = r.logsWith("unit", v.Meant.Text)
 	}
@@ -240,7 +242,7 @@ func (r *request) logQuery(pool *provisionrv1.Pool) (journal.Query, error) {
 	if search := r.FormValue("q"); len(search) > maxFilter || strings.ContainsFunc(search, unicode.IsControl) {
 		return q, errs.New(errs.Invalid, "cannot read the filter: it must be one line of at most %d bytes", maxFilter)
 	} else if search != "" {
-		q.Grep = "(?i)" + regexp.QuoteMeta(search)
+		q.Grep = journal.AnyCase(search)
 	}
 	var errSince, errUntil error
 	q.Since, errSince = r.moment("since")

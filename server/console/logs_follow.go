@@ -29,6 +29,8 @@ const (
 type logMessage struct {
 	Lines    []logLine `json:"lines,omitempty"`
 	Problems []string  `json:"problems,omitempty"`
+	// Following is true if lines can arrive from at least one machine.
+	Following bool `json:"following,omitempty"`
 }
 
 // machineLister returns the machines that the path of a request names now.
@@ -128,7 +130,7 @@ func (s *logStream) follow(ctx context.Context, list machineLister, send func(lo
 	check := func() bool {
 		_, machines, err := list(ctx, s.request)
 		machines = filter(machines, isRunning)
-		return err == nil && tooManyToFollow(machines) == nil && send(logMessage{Problems: s.attend(ctx, machines)})
+		return err == nil && tooManyToFollow(machines) == nil && send(s.attend(ctx, machines))
 	}
 	tick := time.NewTicker(followTick)
 	defer tick.Stop()
@@ -149,7 +151,7 @@ func (s *logStream) follow(ctx context.Context, list machineLister, send func(lo
 					b.source.cursor = cursor
 				}
 			}
-			alive = send(logMessage{Lines: b.lines})
+			alive = send(logMessage{Lines: b.lines, Following: true})
 		}
 	}
 }
@@ -162,9 +164,9 @@ func (s *logSource) stop(cause error) {
 }
 
 // attend starts the commands that are due, and says which machines are not followed.
-func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine) (problems []string) {
+func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine) (status logMessage) {
 	if len(machines) == 0 {
-		return []string{noMachineRuns}
+		return logMessage{Problems: []string{noMachineRuns}}
 	}
 	for _, m := range machines {
 		source := s.sources[nameOf(m)]
@@ -174,17 +176,19 @@ func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine
 		}
 		switch phase := m.GetStatus().GetPhase(); {
 		case source.running:
-			source.problem = nil
+			source.problem, status.Following = nil, true
 		case phase < provisionrv1.Phase_PHASE_CONVERGING, phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 			source.problem, source.pause = errs.New(errs.Unavailable, "its agent is not connected"), 0
 		case time.Since(source.tried) >= source.pause:
 			s.start(ctx, m, source)
+			// Unless the machine has just answered the page, the command has to last until the next tick.
+			status.Following = status.Following || source.read && source.problem == nil
 		}
 		if source.problem != nil {
-			problems = append(problems, findings.Name(m)+": "+source.problem.Error())
+			status.Problems = append(status.Problems, findings.Name(m)+": "+source.problem.Error())
 		}
 	}
-	return problems
+	return status
 }
 
 func (s *logStream) start(ctx context.Context, m *provisionrv1.Machine, source *logSource) {

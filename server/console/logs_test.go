@@ -55,6 +55,21 @@ func TestLogsOfAPoolAreMergedByTime(t *testing.T) {
 	expect(t, w, http.StatusOK, "logs.jsonl?at=m-1&#43;3&amp;at=m-2&#43;2&amp;q=")
 }
 
+func TestRefusedLogsAreNeitherEmptyNorFollowed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t).withMachines(1)
+		f.exec = func(_ context.Context, _ *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
+			send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: "too many commands"}})
+		}
+		for path, untrue := range map[string]string{"logs": "There are no lines", "logs.jsonl": `"following"`} {
+			w := f.send("GET", "/machines/web-1/"+path)
+			if expect(t, w, http.StatusOK, "too many commands"); strings.Contains(w.Body.String(), untrue) {
+				t.Errorf("%s says %s", path, untrue)
+			}
+		}
+	})
+}
+
 func TestALinkToLogsOnlyReads(t *testing.T) {
 	f := newFixture(t).withMachines(1)
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, _ func(*provisionrv1.ExecResponse)) {

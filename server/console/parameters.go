@@ -19,11 +19,14 @@ func (r *request) fieldsWith(prefix string) map[string]string {
 	values := map[string]string{}
 	for key := range r.Form {
 		if name, ok := strings.CutPrefix(key, prefix); ok {
-			values[name] = strings.ReplaceAll(r.FormValue(key), "\r\n", "\n") // Browsers send each newline as CRLF.
+			values[name] = unixLines(r.FormValue(key))
 		}
 	}
 	return values
 }
+
+// unixLines undoes what browsers do to a field: they send each newline as CRLF.
+func unixLines(s string) string { return strings.ReplaceAll(s, "\r\n", "\n") }
 
 // parameterFields returns the fields for a workflow's plain parameters, and for its secret ones.
 func parameterFields(spec *provisionrv1.WorkflowSpec, pools []string) (plain, secret []field) {
@@ -47,7 +50,7 @@ func parameterFields(spec *provisionrv1.WorkflowSpec, pools []string) (plain, se
 			f.Choices = pools
 		case p.GetType() == "number":
 			f.Type = "number"
-		case strings.Contains(f.Value, "\n"):
+		case p.GetType() == "", p.GetType() == "text": // An input would join pasted lines.
 			f.Type = "textarea"
 		}
 		plain = append(plain, f)

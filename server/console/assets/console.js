@@ -1,5 +1,5 @@
 // Adds live updates, copy buttons and a keyboard shortcut to pages that work without them.
-import { edit } from "./editing.js";
+import { askBeforeLeaving, edit } from "./editing.js";
 import { follow } from "./live.js";
 import { followLogs } from "./logs.js";
 import { followOutput } from "./output.js";
@@ -37,6 +37,27 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
   document.getElementById("search")?.focus();
 });
+
+// Enter adds a line to a text, so Ctrl+Enter sends its form. A form with several buttons needs a choice.
+document.addEventListener("keydown", (event) => {
+  const form = event.target instanceof HTMLTextAreaElement ? event.target.form : null;
+  if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey) || form?.querySelectorAll("button").length !== 1) return;
+  event.preventDefault();
+  form.requestSubmit();
+});
+
+// A field of one line would join pasted lines, which changes their meaning unseen.
+document.addEventListener("paste", (event) => {
+  const field = event.target;
+  if (!(field instanceof HTMLInputElement) || !/[\r\n]/.test(event.clipboardData?.getData("text").trim() ?? "")) return;
+  event.preventDefault();
+  field.setCustomValidity("Nothing was pasted: this field takes one line, and the text has several.");
+  field.reportValidity();
+  for (const type of ["input", "blur"]) field.addEventListener(type, () => field.setCustomValidity(""), { once: true });
+});
+
+const plan = document.querySelector("form[data-unsaved]");
+if (plan instanceof HTMLFormElement) askBeforeLeaving(plan, () => true);
 
 const manifest = document.querySelector("textarea[data-editor]");
 if (manifest instanceof HTMLTextAreaElement) edit(manifest, document.documentElement.dataset.editorScript);

@@ -27,6 +27,7 @@ export async function followLogs(log) {
   let waitingSize = 0;
   let size = [...log.children].reduce((sum, line) => sum + cost(line.textContent), 0);
   let stream = new AbortController();
+  let answered = false;
 
   function show() {
     // The terminal is a reversed column, so it is at its end at 0.
@@ -46,11 +47,13 @@ export async function followLogs(log) {
     button.textContent = `Show ${waiting.length} new ${waiting.length === 1 ? "line" : "lines"}`;
   }
 
-  /** @param {{ lines?: Line[], problems?: string[] }} message */
+  /** @param {{ lines?: Line[], problems?: string[], following?: boolean }} message */
   function receive(message) {
-    live.hidden = false;
-    if (!message.lines) return report(message.problems?.join("\n") ?? "");
-    for (const line of message.lines) {
+    answered = true;
+    live.hidden = !message.following;
+    // A warning stays until there is another, or a machine is followed.
+    if (!message.lines && (message.problems || message.following)) report(message.problems?.join("\n") ?? "");
+    for (const line of message.lines ?? []) {
       if (line.at) positions.set(machineOf(line.at), line.at);
       waiting.push(line);
       waitingSize += cost(line.text);
@@ -84,10 +87,11 @@ export async function followLogs(log) {
       }
     } catch {
       // Leaving the page cancels the stream too, which must not flash the warning.
-      if (wanted() && live.hidden) report("The server does not answer. Trying again…");
+      if (wanted() && !answered) report("The server does not answer. Trying again…");
     }
     stream.abort();
     live.hidden = true;
+    answered = false;
     if (wanted()) await sleep(RETRY);
   }
 }
