@@ -1,6 +1,8 @@
 package cli_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -76,5 +78,30 @@ func TestOutputOfAnOlderServer(t *testing.T) {
 	out, err := runWorkflow(t.Context(), "logs", "patch-1")
 	if want := "step a begins\nweb-1 $ make\nweb-1: done\nrun patch-1 is running\n"; err != nil || out != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
+	}
+}
+
+func TestARunOnManyMachinesFoldsAllButTheirOutput(t *testing.T) {
+	step := &provisionrv1.StepRun{Name: "build", State: "failed", Ended: timestamppb.Now()}
+	var pieces []*provisionrv1.WorkflowOutput
+	for i := range 200 {
+		name := fmt.Sprint("big-", i+1)
+		step.Machines = append(step.Machines, &provisionrv1.MachineRun{
+			Name: name, State: "succeeded", Ended: step.Ended, Results: []*provisionrv1.CommandResult{{Command: "make", Log: name}},
+		})
+		pieces = append(pieces, &provisionrv1.WorkflowOutput{Step: "build", Machine: name, Log: name, Command: "make", Ended: true})
+	}
+	step.Machines[6].State, pieces[6].Data, pieces[6].Offset = "failed", []byte("no space\n"), 9
+	serveRun(t, &provisionrv1.WorkflowRun{State: "failed", Ended: step.Ended, Steps: []*provisionrv1.StepRun{step}}).pieces = pieces
+	out, _ := runWorkflow(t.Context(), "run", "patch")
+	for _, want := range []string{"big-1 $ make", "big-7: no space", "big-7 failed", "also big-[2-200] $ make", "also big-[2-6,8-200] succeeded"} {
+		if !strings.Contains(out, "\n"+want+"\n") || strings.Count(out, "\n") > 12 {
+			t.Errorf("want a short log with %q, got\n%s", want, out)
+		}
+	}
+	for _, line := range []string{"run patch --follow", "run patch --full", "logs patch-1"} {
+		if out, _ := runWorkflow(t.Context(), strings.Fields(line)...); strings.Count(out, " $ make\n") != 200 {
+			t.Errorf("%s is folded:\n%s", line, out)
+		}
 	}
 }

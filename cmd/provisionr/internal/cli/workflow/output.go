@@ -43,8 +43,9 @@ func (l *runLog) piece(p *provisionrv1.WorkflowOutput) {
 	}
 	ofLog := func(line *partialLine) bool { return line.log == p.GetLog() }
 	if p.GetCommand() != "" {
-		l.awaited[place{p.GetStep(), p.GetUndoes(), p.GetMachine()}] = p.GetLog()
-		l.add(p.GetMachine() + " $ " + firstLine(p.GetCommand()))
+		at := place{p.GetStep(), p.GetUndoes(), p.GetMachine()}
+		l.awaited[at] = p.GetLog()
+		l.about(at, " $ "+firstLine(p.GetCommand()))
 	}
 	if p.GetMissing() != "" {
 		l.flush(ofLog)
@@ -105,6 +106,7 @@ func (l *runLog) flush(selected func(*partialLine) bool) {
 // tick prints prompts and progress, which have no end of line. It counts frames instead of time, because the rest of a line may
 // have been waiting for a pager.
 func (l *runLog) tick() {
+	l.add(l.repeats.due()...)
 	l.flush(func(line *partialLine) bool {
 		line.frames++
 		return line.frames > maxPartial

@@ -18,6 +18,8 @@ type runLog struct {
 	colour bool
 	// stateShown means that the run's state and its approval request are shown elsewhere.
 	stateShown bool
+	// repeats is nil if each machine gets its own lines.
+	repeats *repeats
 
 	run     *provisionrv1.WorkflowRun
 	printed map[string]bool
@@ -86,7 +88,22 @@ func selects(wanted, name string) bool { return wanted == "" || wanted == name }
 func (l *runLog) once(key string, lines ...string) {
 	if !l.printed[key] {
 		l.printed[key] = true
+		l.add(l.repeats.take()...)
 		l.add(lines...)
+	}
+}
+
+// about adds a line that begins with a machine's name, unless it is folded. Commands' output never is.
+func (l *runLog) about(at place, rest string) {
+	if !l.repeats.hold(at, rest) {
+		l.add(at.machine + rest)
+	}
+}
+
+func (l *runLog) onceAbout(key string, at place, rest string) {
+	if !l.printed[key] {
+		l.printed[key] = true
+		l.about(at, rest)
 	}
 }
 
@@ -107,6 +124,7 @@ func (l *runLog) step(index int, s *provisionrv1.StepRun) bool {
 		l.once(name+warning, "warning: "+name+": "+warning)
 	}
 	l.begun[place{step: s.GetName(), undoes: s.GetUndoes()}] = true
+	l.repeats.expect(s)
 	complete := true
 	for _, m := range s.GetMachines() {
 		if selects(l.only.GetMachine(), m.GetName()) && !l.done[m] {
@@ -145,30 +163,31 @@ func (l *runLog) machine(at place, m *provisionrv1.MachineRun) bool {
 		if l.printed[key] {
 			continue
 		}
-		switch header := m.GetName() + " $ " + firstLine(c.GetCommand()); {
+		switch header := " $ " + firstLine(c.GetCommand()); {
 		case c.GetLog() == "":
-			l.add(header)
+			l.about(at, header)
 			l.add(labelLines(m.GetName(), c.GetOutput())...)
 		case l.ended[c.GetLog()]:
 		case !l.outputOver:
 			return false
 		case l.awaited[at] != c.GetLog():
-			l.add(header, m.GetName()+" [its output was not received]")
+			l.about(at, header)
+			l.about(at, " [its output was not received]")
 		}
 		if l.printed[key] = true; c.GetError() != "" {
-			l.add(m.GetName() + ": " + c.GetError())
+			l.about(at, ": "+c.GetError())
 		} else if c.GetExit() != 0 {
-			l.add(fmt.Sprintf("%s: exit %d", m.GetName(), c.GetExit()))
+			l.about(at, fmt.Sprint(": exit ", c.GetExit()))
 		}
 		if l.awaited[at] == c.GetLog() {
 			delete(l.awaited, at)
 		}
 	}
 	if m.GetState() == runstate.Waiting && m.GetReason() != "" {
-		l.once(fmt.Sprint(at, m.GetReason()), m.GetName()+" waits: "+m.GetReason())
+		l.onceAbout(fmt.Sprint(at, m.GetReason()), at, " waits: "+m.GetReason())
 	}
 	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
-		l.once(fmt.Sprint(at, m.GetState(), m.GetEnded()), fmt.Sprintf("%s %s: %s", m.GetName(), m.GetState(), m.GetReason()))
+		l.onceAbout(fmt.Sprint(at, m.GetState(), m.GetEnded()), at, fmt.Sprintf(" %s: %s", m.GetState(), m.GetReason()))
 	}
 	return true
 }

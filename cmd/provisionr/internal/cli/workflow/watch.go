@@ -103,8 +103,15 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 	})
 
 	log := newRunLog(req, render.Colours(s.Out))
+	if !f.lines && !f.full {
+		log.repeats = newRepeats()
+	}
 	show := f.screen(s, log)
-	defer show()
+	defer func() {
+		log.catchUp()
+		log.add(log.repeats.take()...)
+		show()
+	}()
 	frames := time.NewTicker(frame)
 	defer frames.Stop()
 	// held is a piece that has overtaken the run's revisions.
