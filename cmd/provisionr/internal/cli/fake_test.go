@@ -385,6 +385,11 @@ func (f *fake) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServ
 	out := func(s string) *provisionrv1.ExecResponse {
 		return &provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte(s)}}
 	}
+	for unit, entries := range map[string]string{"zk-3": "", "zk-16": "started\n"} {
+		if slices.Contains(r.Command, "--unit="+unit) {
+			return firstError(send("zk-2", out(entries)), send("zk-2", &provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Exit{}}))
+		}
+	}
 	if r.Selector == "zk-1" {
 		return firstError(
 			send("zk-1", out(string(r.Stdin))),

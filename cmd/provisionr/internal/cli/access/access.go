@@ -80,7 +80,8 @@ func NewToken(o *session.Options) *cobra.Command {
 			return nil
 		}),
 	}
-	return session.Group("token", "Manage API tokens", create, all, o.Asking(remove, "revoke token %s? Everything that uses it loses access at once."))
+	return session.Group("token", "Manage API tokens", create, all,
+		o.Asking(remove, "revoke", "token", "everything that uses it loses access at once"))
 }
 
 func roleNamed(name string) (provisionrv1.Role, error) {
@@ -121,7 +122,7 @@ uses them.`,
 	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context with this name")
 	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "certificate lifetime")
 	return session.Group("user", "Manage client certificates (create users with apply)", issue,
-		o.Asking(newRevoke(o), "revoke certificate %s? This cannot be undone."))
+		o.Asking(newRevoke(o), "revoke", "certificate", "this cannot be undone"))
 }
 
 func newRevoke(o *session.Options) *cobra.Command {

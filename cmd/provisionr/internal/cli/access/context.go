@@ -75,5 +75,5 @@ func NewContext(o *session.Options) *cobra.Command {
 	}
 	use.ValidArgsFunction, remove.ValidArgsFunction = object.CompleteContexts, object.CompleteContexts
 	return session.Group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use,
-		o.Asking(remove, "remove context %s, with any credentials that it holds?"))
+		o.Asking(remove, "remove", "context", "any credentials that it holds go with it"))
 }

@@ -82,7 +82,7 @@ with {{ secret "NAME" }}.`,
 			return nil
 		}),
 	}
-	return session.Group("secret", "Manage secrets", set, all, o.Asking(remove, "delete secret %s? Its value cannot be recovered."))
+	return session.Group("secret", "Manage secrets", set, all, o.Asking(remove, "delete", "secret", "its value cannot be recovered"))
 }
 
 // cutNewline returns a value without its final LF or CRLF, and whether it had one.

@@ -53,7 +53,7 @@ used.`,
 	cmd.Flags().BoolVar(&f.vpn, "vpn", false, "use the machine's address in its VPN")
 	cmd.Flags().DurationVar(&f.ttl, "ttl", 0, "certificate lifetime (default: 1h)")
 	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o))
-	run := target.Verb{Kind: target.Machine, Count: target.Leading}.Bind(o, cmd).RunE
+	run := target.Verb{Kind: target.Machine, Count: target.BeforeWords}.Bind(o, cmd).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && !target.Selects(cmd) && strings.Contains(args[0], "@") {
 			f.user, args[0], _ = strings.Cut(args[0], "@")

@@ -92,7 +92,7 @@ previous configuration.`,
 	}
 	return session.Group("vpn", "Manage VPN devices (create VPNs with apply)",
 		object.NewListCommand(o, "list", "List VPNs", "vpns"), object.NewListCommand(o, "peers", "List the devices in VPNs", "vpn-peers"), add, config,
-		o.Asking(remove, "remove device %s? It loses its access to the VPN, and its address."))
+		o.Asking(remove, "remove", "device", "it loses its access to the VPN, and its address"))
 }
 
 func addPeer(ctx context.Context, c *session.Client, s render.Streams, f peerFlags, name string) error {

@@ -168,5 +168,5 @@ they differ.`,
 	manifest.register(cmd)
 	text.Register(cmd)
 	f.Register(cmd, "text", "json", "yaml")
-	return target.Verb{Kind: target.Pool, Optional: true, Count: target.Leading}.Bind(o, cmd)
+	return target.Verb{Kind: target.Pool, Optional: true, Count: target.BeforeWords}.Bind(o, cmd)
 }

@@ -32,8 +32,8 @@ func NewScale(o *session.Options) *cobra.Command {
 		Long: `Resize a pool.
 
 When a pool shrinks, machines that are out of service are removed first, then those with the highest
-numbers. To choose the machine, use "provisionr machine remove". At a terminal, the command shows
-what would be lost and asks for confirmation.
+numbers. To choose the machine, use "provisionr machine remove". Without --yes, the command shows
+what is lost, and at a terminal asks for confirmation.
 
 In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
 spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
@@ -48,6 +48,8 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 				if err := previewScaling(ctx, c, o.Streams, text, args[0], uint32(n)); err != nil {
 					return err
 				}
+			} else if !yes {
+				logLosses(ctx, c, o.Streams, text, args[0], uint32(n))
 			}
 			if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}); err != nil {
 				return err
@@ -67,7 +69,9 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 	return target.Verb{Kind: target.Pool, Count: allButLast, Then: 1}.Bind(o, cmd)
 }
 
-func allButLast(_ context.Context, _ *target.Resolver, args []string) int { return len(args) - 1 }
+func allButLast(_ context.Context, _ *target.Resolver, args []string) (int, error) {
+	return len(args) - 1, nil
+}
 
 // refusalTimeout is short, because more machines may be needed urgently while a provider is slow.
 const refusalTimeout = 5 * time.Second
@@ -82,6 +86,14 @@ func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, re
 		for _, why := range change.GetErrors() {
 			fmt.Fprintf(s.Err, "warning: %s\n", render.Clean(why))
 		}
+	}
+}
+
+// logLosses prints what a script's scaling deletes. It ignores errors: only the scaling itself may fail the script.
+func logLosses(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, name string, size uint32) {
+	pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
+	if size < pool.GetSpec().GetSize() {
+		_, _ = preview.ShowLosses(ctx, c, s, text, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}})
 	}
 }
 

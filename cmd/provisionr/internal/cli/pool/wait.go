@@ -22,6 +22,7 @@ import (
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/query"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 type conditionFlags struct {
@@ -79,7 +80,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	}
 	condition, err := query.NewSelector(r.Message.ProtoReflect().Descriptor(), "", fields)
 	if err != nil {
-		return err
+		return conditionError(r, f.condition, err)
 	}
 	bounded, cancel := f.wait.bound(ctx)
 	defer cancel()
@@ -142,6 +143,23 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", render.Counted(len(subjects), v.Kind), f.condition)
 	return nil
+}
+
+// conditionError words the error of a field selector for --for, which also takes words.
+func conditionError(r object.Resource, condition string, err error) error {
+	words := []string{"deleted"}
+	if r.Name == "pools" || r.Name == "machines" {
+		words = []string{"ready", "deleted"}
+	}
+	if strings.ContainsAny(condition, ".!(,") || strings.Contains(condition, "=") && !strings.HasPrefix(condition, "condition=") {
+		return errs.New(errs.Invalid, "cannot wait for %q: %s", condition, strings.TrimPrefix(err.Error(), "cannot use the field selector: ")).
+			WithHint("%s", errs.HintOf(err))
+	}
+	hint := fmt.Sprintf("--for takes %s or FIELD=VALUE, with fields as `provisionr get %s -o yaml` shows them", strings.Join(words, ", "), r.Name)
+	if meant := text.Nearest(strings.TrimPrefix(condition, "condition="), words); meant != "" {
+		hint = "did you mean --for " + meant + "?"
+	}
+	return errs.New(errs.Invalid, "cannot wait for %q: %s have no such condition", condition, r.Name).WithHint("%s", hint)
 }
 
 func failuresAmong(machines object.Set) []progress.Failure {

@@ -40,14 +40,21 @@ func Confirm(ctx context.Context, s render.Streams, yes bool, question string) e
 	}
 }
 
-// Asking makes a command ask a question about its first argument, but only at a terminal: scripts run it without --yes.
-func (o *Options) Asking(cmd *cobra.Command, question string) *cobra.Command {
+// Asking makes a command ask a question about its first argument, but only at a terminal: scripts run it without --yes,
+// and their logs get the loss instead.
+func (o *Options) Asking(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
 	yes, run := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt"), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := Confirm(cmd.Context(), o.Streams, *yes || !render.IsTerminal(o.Streams.In), fmt.Sprintf(question, args[0])); err != nil {
+		script := !render.IsTerminal(o.Streams.In)
+		question := fmt.Sprintf("%s %s %s? %s.", verb, kind, args[0], strings.ToUpper(loss[:1])+loss[1:])
+		if err := Confirm(cmd.Context(), o.Streams, *yes || script, question); err != nil {
 			return err
 		}
-		return run(cmd, args)
+		err := run(cmd, args)
+		if err == nil && script && !*yes {
+			fmt.Fprintf(o.Streams.Err, "! %s %s: %s\n", kind, args[0], loss)
+		}
+		return err
 	}
 	return cmd
 }

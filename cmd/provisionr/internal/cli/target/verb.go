@@ -58,7 +58,7 @@ type Verb struct {
 	// Ask returns an error to stop the command before its first target.
 	Ask func(ctx context.Context, c *session.Client, names []string) error
 	// Count returns how many of the arguments are targets. Default: all.
-	Count func(ctx context.Context, r *Resolver, args []string) int
+	Count func(ctx context.Context, r *Resolver, args []string) (int, error)
 	// Then is the number of other arguments that the command requires.
 	Then int
 }
@@ -93,7 +93,10 @@ func (v Verb) Bind(o *session.Options, cmd *cobra.Command) *cobra.Command {
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			r, n := NewResolver(c, cmd), len(args)
 			if v.Count != nil {
-				n = v.Count(ctx, r, args)
+				var err error
+				if n, err = v.Count(ctx, r, args); err != nil {
+					return err
+				}
 			}
 			names, err := v.Resolve(ctx, r, args[:n])
 			if err == nil && v.Ask != nil {
@@ -166,30 +169,4 @@ func Unsupported(several []string, err error) error {
 			WithHint("name one machine or pool, or upgrade the servers")
 	}
 	return err
-}
-
-// Leading is a [Verb.Count] for targets that other words follow. After the first, a word is a target only if it cannot be anything else:
-// it is pool/NAME or machine/NAME, or names machines that exist.
-func Leading(ctx context.Context, r *Resolver, args []string) int {
-	n := 1
-	if Selects(r.cmd) {
-		n = 0
-	} else if r.kindWord(ctx, args) != "" {
-		n = 2
-	}
-	for n < len(args) && n != r.cmd.ArgsLenAtDash() && r.isTarget(ctx, args[n]) {
-		n++
-	}
-	return n
-}
-
-// BeforeCommand is a [Verb.Count] for targets that a remote command follows, with or without "--". After a single machine or pool/NAME
-// and other words, a "--" is the remote command's, as in "exec web-1 git checkout -- file".
-func BeforeCommand(ctx context.Context, r *Resolver, args []string) int {
-	dash, n := slices.Index(args, "--"), Leading(ctx, r, args)
-	barePool := args[0] != All && !strings.ContainsAny(args[0], "/,[") && !machineLike(args[0])
-	if dash > 0 && (n > 1 || barePool && !Selects(r.cmd)) {
-		return dash
-	}
-	return n
 }

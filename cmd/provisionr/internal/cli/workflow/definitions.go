@@ -143,12 +143,15 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			text, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
 			if !yes && render.IsTerminal(o.Streams.In) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
-				deletions := []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
-				if err := preview.ConfirmDeletion(ctx, c, o.Streams, preview.Text{Full: true}, deletions, nil, false, question); err != nil {
+				if err := preview.ConfirmDeletion(ctx, c, o.Streams, text, deletions, nil, false, question); err != nil {
 					return err
 				}
+			} else if !yes {
+				// Only the deletion itself may fail a script.
+				_, _ = preview.ShowLosses(ctx, c, o.Streams, text, &provisionrv1.PlanRequest{Deletions: deletions})
 			}
 			if _, err := c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}); err != nil {
 				return err
