@@ -66,7 +66,7 @@ func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed s
 			continue
 		}
 		if claim.GetMachine() != "" {
-			return errs.New(errs.Conflict, "network %s: machine %s has the address %s", name, a.NameOf(claim.GetMachine()), claim.GetAddress()).
+			return errs.New(errs.Conflict, "network %s: machine %s has the address %s", name, a.called(claim.GetMachine()), claim.GetAddress()).
 				WithHint("the range and gateway of a network with machines cannot change so that an address falls out of use")
 		}
 		a.Delete(claim)
@@ -89,7 +89,7 @@ func (a *applier) deleteNetwork(name string) *errs.Error {
 	}
 	for _, claim := range slices.Collect(a.Claims(name)) {
 		if claim.GetMachine() != "" {
-			return inUse("network", name, "machine "+a.NameOf(claim.GetMachine()))
+			return inUse("network", name, "machine "+a.called(claim.GetMachine()))
 		}
 		a.Delete(claim)
 	}
@@ -115,11 +115,11 @@ func (a *applier) claimAddress(network string, addr netip.Addr, machine string) 
 	case holder == machine:
 		return address, nil
 	case holder != "":
-		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.NameOf(holder)).
+		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.called(holder)).
 			WithHint("an address is free when its last machine is gone")
 	}
 	if other := a.HolderElsewhere(network, address, machine); other != "" {
-		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.NameOf(other)).
+		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.called(other)).
 			WithHint("networks that have addresses in common cannot be in one cluster")
 	}
 	m := &provisionrv1.Metadata{Name: network + "/" + address, Generation: 1, Version: a.version, Created: a.now}
@@ -156,4 +156,12 @@ func (a *applier) releaseAddress(claim *provisionrv1.AddressClaim, machine strin
 
 func (a *applier) networkName(p *provisionrv1.Pool) string {
 	return a.NetworkOf(p).GetMetadata().GetName()
+}
+
+// called returns what a refusal calls a machine. Refusals are stored, so earlier levels keep the ID.
+func (a *applier) called(id string) string {
+	if a.FeatureLevel() < state.LevelFailures {
+		return id
+	}
+	return a.NameOf(id)
 }

@@ -50,7 +50,7 @@ func (a *applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGa
 	case slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return x.GetCaller().GetName() == caller.GetName() }):
 		return errs.New(errs.Exists, "%s has already approved run %s", caller.GetName(), name).WithHint("it needs another person's approval")
 	case !c.GetAnswer().GetApproved() && c.GetAnswer().GetComment() == "":
-		return errs.New(errs.Invalid, "a rejection needs a reason").WithHint("give one with --reason")
+		return errs.New(errs.Invalid, "a rejection needs a reason").WithHint("give one with --message")
 	}
 	return nil
 }
