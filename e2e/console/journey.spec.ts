@@ -67,7 +67,7 @@ test("a pool's life without a terminal", async ({ admin: page, expectedErrors })
     await openMachine(page, "shop-1");
     await follow(page, "Reboot");
     await press(page, "Reboot shop-1");
-    await follow(page, "Events");
+    await page.locator("#tabs").getByRole("link", { name: "Events" }).click();
     await shows(page, "RebootDone");
     await expect(state).toHaveText("ready");
   });
