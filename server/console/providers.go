@@ -25,7 +25,7 @@ type providerCard struct {
 	Pools       []poolShare
 	Phases      []phaseShare
 	MachinesURL string
-	Actions     []link
+	Links       []link
 }
 
 type poolShare struct {
@@ -52,7 +52,7 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p),
 			Networks: filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
 			Pools:    sharesAt[name], Phases: phaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
-			Actions: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
+			Links: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
 		}
 		if i := slices.IndexFunc(machinesAt[name], launchIsBlocked); i >= 0 {
 			card.Blocked = machinesAt[name][i]
