@@ -173,10 +173,17 @@ func (l listing[T]) sort(u *url.URL, items []T, by string) ([]heading, error) {
 	return headings, nil
 }
 
-// withParameter returns the address of the first page of a list with one parameter changed. It leaves out those that are empty.
+// withParameter returns the address of the first page of a list with one parameter changed.
 func withParameter(u *url.URL, name, value string) string {
+	parameters := queryWith(u, name, value)
+	parameters.Del("page")
+	return (&url.URL{Path: u.Path, RawQuery: parameters.Encode()}).String()
+}
+
+// queryWith returns the parameters of an address with one of them changed, and without those that are empty.
+func queryWith(u *url.URL, name, value string) url.Values {
 	parameters := u.Query()
 	parameters.Set(name, value)
-	maps.DeleteFunc(parameters, func(name string, values []string) bool { return name == "page" || values[0] == "" })
-	return (&url.URL{Path: u.Path, RawQuery: parameters.Encode()}).String()
+	maps.DeleteFunc(parameters, func(_ string, values []string) bool { return values[0] == "" })
+	return parameters
 }

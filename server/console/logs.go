@@ -171,14 +171,7 @@ func tooManyToFollow(machines []*provisionrv1.Machine) error {
 
 // logsWith returns the query of this page with one parameter changed.
 func (r *request) logsWith(name, value string) string {
-	query := r.URL.Query()
-	query.Set(name, value)
-	for name := range query {
-		if query.Get(name) == "" {
-			query.Del(name)
-		}
-	}
-	return "?" + query.Encode()
+	return "?" + queryWith(r.URL, name, value).Encode()
 }
 
 // servicesOf returns the services that a pool runs.
