@@ -37,7 +37,8 @@ const maxEvents = 10_000
 
 // request asks for the events of a single target. Those of several are picked by wants, from all that the servers have.
 func (f eventFlags) request() *provisionrv1.ListEventsRequest {
-	r := &provisionrv1.ListEventsRequest{Pool: strings.TrimPrefix(f.pool, "pool/"), Machine: strings.TrimPrefix(f.machine, "machine/"), After: f.after, Limit: f.limit}
+	pool, machine := strings.TrimPrefix(f.pool, "pool/"), strings.TrimPrefix(f.machine, "machine/")
+	r := &provisionrv1.ListEventsRequest{Pool: pool, Machine: machine, After: f.after, Limit: f.limit}
 	switch {
 	case len(f.targets) > 1:
 		r.Limit = maxEvents

@@ -165,11 +165,13 @@ func (d *deleter) named(ctx context.Context, c *session.Client, cmd *cobra.Comma
 // find returns the objects that words and --selector stand for: at least one. They exist, unless it is a single name and check is false.
 func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command, kind string, words []string, check bool) ([]doomed, error) {
 	r := object.Kind(kind)
-	names, err := r.Names(ctx, lookup, words)
+	resolve, isTarget := r.Names, kind == "pool" || kind == "machine"
+	if isTarget {
+		resolve = target.Verb{Kind: target.Kind(kind), Takes: target.Several, Disrupts: true, Checked: check}.Resolve
+	}
+	names, err := resolve(ctx, lookup, words)
 	switch {
-	case kind == "pool" || kind == "machine":
-		names, err = target.Verb{Kind: target.Kind(kind), Takes: target.Several, Disrupts: true, Checked: check}.Resolve(ctx, lookup, words)
-	case err != nil:
+	case isTarget, err != nil:
 	case kind == "record":
 		for i := 0; i < len(names) && err == nil; i++ {
 			_, err = staticRecord(ctx, c, names[i])

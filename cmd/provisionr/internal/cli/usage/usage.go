@@ -62,9 +62,11 @@ func forgottenFile(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Lookup("base") == nil {
 		return nil
 	}
-	takesNames := slices.ContainsFunc(strings.Fields(cmd.Use), func(word string) bool { return strings.Contains(word, "POOL") || strings.Contains(word, "NAME") })
+	takesNames := strings.Contains(cmd.Use, "POOL") || strings.Contains(cmd.Use, "NAME")
 	for _, arg := range args {
-		if !takesNames || arg == "-" || strings.HasSuffix(arg, "/") && !cmd.HasSubCommands() || slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(arg)) {
+		isFile := arg == "-" || slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(arg))
+		isFolder := strings.HasSuffix(arg, "/") && !cmd.HasSubCommands()
+		if !takesNames || isFile || isFolder {
 			files, _ := cmd.Flags().GetStringArray("file") // It comes with --base.
 			return errs.New(errs.Invalid, "cannot run %s: a manifest needs -f before its name", name(cmd)).
 				WithHint("%s -f %s", cmd.CommandPath(), strings.Join(append(files, args...), " -f "))
