@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// detaching is how long after the end of its start command a daemon may still fork.
+const detaching = 500 * time.Millisecond
 
 // Detail is a unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
 type Detail struct {
@@ -31,9 +33,12 @@ type Detail struct {
 	// Queued means that systemd has a job for the unit, and Skipped that a condition kept it from starting.
 	Queued, Skipped bool
 	// Detached is the command of a service that stays active whatever becomes of the processes that the command leaves behind, as a
-	// SysV script does. It is empty for other units. Populated means that such processes exist.
-	Detached  string
-	Populated bool
+	// SysV script does. It is empty for other units. Populated means that it has processes, and Latecomers that all of them began
+	// after its start, as those of a reload do.
+	Detached              string
+	Populated, Latecomers bool
+	// Group is the unit's control group, if it has one.
+	Group string
 	// Parts stop when this unit does: ConsistsOf and BoundBy. Wants start with it: Wants, Requires and Upholds.
 	Parts, Wants []string
 	// Triggers is what a timer, path or socket starts, except for services that handle a single connection.
@@ -63,6 +68,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 			Oneshot: p["Type"] == "oneshot", Remains: p["RemainAfterExit"] == true,
 		},
 		ID:      p.text("Id"),
+		Group:   p.text("ControlGroup"),
 		Stale:   p["NeedDaemonReload"] == true,
 		Since:   fromMonotonic(p.number("ActiveEnterTimestampMonotonic")),
 		Result:  p.text("Result"),
@@ -89,21 +95,11 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	}
 	if start, _ := p["ExecStart"].([][]any); len(start) > 0 && d.Remains && (d.Oneshot || p["Type"] == "forking") {
 		d.Detached = fmt.Sprint(start[0][1])
-		d.Populated = d.Sub == "running" || s.populated(p.text("ControlGroup"))
+		pids := s.host.Processes(d.Group)
+		d.Populated = d.Sub == "running" || len(pids) > 0
+		d.Latecomers = !slices.ContainsFunc(pids, func(pid string) bool { return s.host.beganBefore(pid, d.Since.Add(detaching)) })
 	}
 	return d, nil
-}
-
-// populated reports whether a control group has processes. The paths are those of the legacy hierarchy, which RHEL 8 has, the unified
-// and the hybrid one (cgroups(7)).
-func (s *Systemd) populated(group string) bool {
-	if pids, _ := s.host.ReadFile("/sys/fs/cgroup/systemd" + group + "/cgroup.procs"); group != "" && len(pids) > 0 {
-		return true
-	}
-	return group != "" && slices.ContainsFunc([]string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"}, func(root string) bool {
-		events, err := s.host.ReadFile(root + group + "/cgroup.events")
-		return err == nil && bytes.Contains(events, []byte("populated 1"))
-	})
 }
 
 // values are a unit's properties. One that its type or an older systemd lacks reads as zero.

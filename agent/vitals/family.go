@@ -50,11 +50,23 @@ type Status struct {
 	Unstarted bool
 	// Down lists the units that should run and that systemd will not start. It may include the listed one.
 	Down []string
+	// Run identifies the listed unit's current or last run.
+	Run string
+	// Hollow means that systemd calls the listed unit active, and only the monitor takes its daemon for gone. Crashes is then how
+	// often that has happened in a row.
+	Hollow  bool
+	Crashes int
 	// parts are the other members, and the real name of a unit that is listed by an alias.
 	// due is when the judgement may change without a signal, or zero.
 	parts []string
 	due   time.Time
 }
+
+// Loops reports whether a member is in a crash loop.
+func (s Status) Loops() bool { return s.Failure != nil && s.Failure.Kind == crashLoop }
+
+// Sound reports whether the unit serves with all its parts.
+func (s Status) Sound() bool { return s.Serves && len(s.Down) == 0 && !s.Loops() }
 
 // gather looks at a unit, its parts and theirs. The listed unit comes first.
 func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]member, error) {
@@ -130,7 +142,10 @@ func (m *Monitor) scheduled(service string) bool {
 // judge sums up a family.
 func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Status {
 	root := family[0]
-	s := Status{Serves: serves(family), Unstarted: root.Active == "inactive" && root.Invocation == ""}
+	s := Status{Serves: serves(family), Unstarted: root.Active == "inactive" && root.Invocation == "", Run: root.Invocation}
+	if root.hollow() {
+		s.Hollow, s.Crashes = true, root.streak
+	}
 	if root.ID != "" && root.ID != root.name {
 		s.parts = append(s.parts, root.ID)
 	}
@@ -214,7 +229,7 @@ func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until tim
 // serves reports whether any member that does work of its own is up. A wrapper does none, unless it has no parts that should run.
 func serves(family []member) bool {
 	root, parts := family[0], family[1:]
-	if !root.runs() {
+	if !root.Runs() {
 		return false
 	}
 	if slices.ContainsFunc(parts, func(p member) bool { return p.runs() && !p.looping && !p.wraps() }) {
@@ -223,7 +238,7 @@ func serves(family []member) bool {
 	lacking := slices.ContainsFunc(parts, func(p member) bool {
 		return p.role != optional && p.role != job && (p.looping || !p.runs() && !p.rests(p.role == wanted))
 	})
-	return !root.looping && !(root.wraps() && lacking)
+	return root.runs() && !root.looping && !(root.wraps() && lacking)
 }
 
 // wraps reports whether an active unit has no process of its own.

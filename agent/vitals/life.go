@@ -66,7 +66,7 @@ func (l *life) observe(d host.Detail, stays bool, now time.Time) {
 		}
 	}
 	l.Detail = d
-	if d.Runs() && d.Populated && now.Sub(d.Since) >= lingering {
+	if leftDaemon(d, now) {
 		l.daemon = d.Detached
 	}
 	switch {
@@ -86,6 +86,14 @@ func (l *life) observe(d host.Detail, stays bool, now time.Time) {
 	if l.rests(stays) {
 		l.down, l.looping, l.streak = now, false, 0
 	}
+}
+
+// leftDaemon reports whether a look shows that a unit's start command has left a daemon behind. What a reload runs is none, and the
+// daemons of a wrapper are its parts.
+func leftDaemon(d host.Detail, now time.Time) bool {
+	wrapper := d.Oneshot && len(d.Parts) > 0
+	outlived := d.Populated && !d.Latecomers && now.Sub(d.Since) >= lingering
+	return d.Active == "active" && outlived && !wrapper
 }
 
 func (l *life) crash(run host.Detail, now time.Time) {

@@ -18,7 +18,8 @@ import (
 
 const (
 	// daemonsPath stores, by unit, the commands that leave a daemon behind. A dead daemon leaves no trace that systemd would keep.
-	daemonsPath = "/var/lib/provisionr-agent/daemons.json"
+	// The daemons.json of 0.3.0 is not read, because it may name units that only reloaded.
+	daemonsPath = "/var/lib/provisionr-agent/detached.json"
 	// lookTimeout bounds a look at a family, and retryAfter is the wait after one has failed.
 	lookTimeout = 10 * time.Second
 	retryAfter  = 10 * time.Second
@@ -181,8 +182,7 @@ func (m *Monitor) Down(ctx context.Context, name string) ([]string, error) {
 func (m *Monitor) Loops(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f := m.last[name].Failure
-	return f != nil && f.Kind == crashLoop
+	return m.last[name].Loops()
 }
 
 func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
@@ -225,7 +225,7 @@ func (m *Monitor) Starting(name string, files map[string]string, outdated bool) 
 	defer m.mu.Unlock()
 	changed = outdated
 	if tried, ok := m.tried[name]; ok {
-		changed = !maps.Equal(tried, files)
+		changed = tried == nil || !maps.Equal(tried, files)
 	}
 	m.tried[name] = files
 	if !changed {
@@ -236,6 +236,13 @@ func (m *Monitor) Starting(name string, files map[string]string, outdated bool) 
 		m.lifeOf(part).renew(time.Now())
 	}
 	return true
+}
+
+// Restored tells that a unit has got earlier files back. They are new to it even if the agent last started it with them.
+func (m *Monitor) Restored(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tried[name] = nil
 }
 
 func (m *Monitor) lifeOf(name string) *life {

@@ -263,6 +263,23 @@ func unit(active string) host.Detail {
 	return host.Detail{Unit: host.Unit{Load: "loaded", Active: active}, Invocation: "1"}
 }
 
+func TestOnlyAStartLeavesADaemon(t *testing.T) {
+	for name, busy := range map[string]func(*host.Detail){
+		"a reload command":       func(d *host.Detail) { d.Active, d.Sub = "reloading", "reload" },
+		"what a reload has left": func(d *host.Detail) { d.Latecomers = true },
+		"a wrapper's helper":     func(d *host.Detail) { d.Oneshot, d.Parts = true, []string{"part.service"} },
+	} {
+		test(t, app, func(m *machine) {
+			m.edit(app, func(d *host.Detail) { d.Detached, d.Populated = "/bin/true", true; busy(d) })
+			m.after(time.Minute, fine)
+			m.edit(app, func(d *host.Detail) { d.Active, d.Sub, d.Populated = "active", "exited", false })
+			if s := m.look(); !s.Sound() {
+				m.Errorf("%s was taken for a daemon: %+v", name, s)
+			}
+		})
+	}
+}
+
 func TestScriptIsDownOnlyIfItHadADaemon(t *testing.T) {
 	for had, want := range map[bool]agentv1.FailureKind{true: step, false: fine} {
 		test(t, app, func(m *machine) {
