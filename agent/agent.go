@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/agent/identity"
 	"github.com/provisionr/provisionr/agent/link"
 	"github.com/provisionr/provisionr/agent/programs"
+	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/agent/secrets"
 	"github.com/provisionr/provisionr/agent/task"
 	"github.com/provisionr/provisionr/agent/transfer"
@@ -402,6 +403,9 @@ func (a *Agent) handleRun(r converge.Report) {
 	a.reporter.done(r)
 	if r.Run.Err() == nil {
 		a.copying.matches(s)
+		if err := service.Prune(a.config.Host); err != nil {
+			a.config.Logger.Warn("cannot remove the copies of earlier files", "error", err)
+		}
 	}
 	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
 		a.reportFacts(false)

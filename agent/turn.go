@@ -73,7 +73,9 @@ func onlyWaits(run *converge.Run, kinds []string) (why string) {
 	for i := range run.Outcomes {
 		o := &run.Outcomes[i]
 		kind, _, _ := strings.Cut(o.Resource, "/")
-		if o.Err == nil || !slices.Contains(kinds, kind) {
+		// A service takes its files back after the run has checked them.
+		concerns := slices.Contains(kinds, kind) || o.TakenBack() && slices.Contains(kinds, "file")
+		if o.Err == nil || !concerns {
 			continue
 		}
 		if !o.Deferred() {

@@ -70,7 +70,7 @@ func (a *Agent) missed() {
 // unitChanged reacts to a new judgement of a listed unit.
 func (a *Agent) unitChanged(c vitals.Change) {
 	a.watchParts(c.Parts)
-	if c.Repair {
+	if c.Repair || c.Fails {
 		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
 	}
 	// A person may have cured it, and the back-off of the last failed start would keep the machine out of service.

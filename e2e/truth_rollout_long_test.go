@@ -31,9 +31,10 @@ func TestTypoBehindWrapperStopsRollout(t *testing.T) {
 	untouched := d.watchFile("db-2", "/var/lib/postgresql/15/main/postmaster.pid")
 
 	d.applyFails(fmt.Sprintf(database, "wrok_mem = 16MB"), "halted", `unrecognized configuration parameter "wrok_mem"`)
-	for slot, want := range map[string]bool{"db-1": false, "db-2": true} {
-		if got := accepts(d.bySlot("db")[slot], "5432"); got != want {
-			t.Errorf("%s accepts connections: %v, want %v", slot, got, want)
+	d.pv("wait", "machine/db-1", "--for", "ready", "--timeout", "1m")
+	for slot, m := range d.bySlot("db") {
+		if !accepts(m, "5432") {
+			t.Errorf("%s accepts no connections", slot)
 		}
 	}
 	untouched()

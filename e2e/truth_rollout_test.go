@@ -45,6 +45,9 @@ func TestCrashLoopStopsRollout(t *testing.T) {
 	if code, out := d.code("verify", "fragile"); code != 1 || !strings.Contains(out, "crash loop") {
 		t.Errorf("verify exits with %d, want 1 and a crash loop:\n%s", code, out)
 	}
+	if got := string(read(t, d.rootOf("fragile-1")+"/etc/lifetime")); got != "infinity" {
+		t.Errorf("while the rollout is halted, the first machine has %q, want its accepted file", got)
+	}
 	untouched()
 }
 

@@ -171,6 +171,7 @@ spec:
   services:
     - name: nginx
       reloadOn: [/etc/nginx/conf.d] # a reload needs no turn
+      confirm: 'test -n "$NEW_PIDS" || { tail -n 3 /var/log/nginx/error.log; false; }' # new workers have the new files
       override: |
         [Service]
         Restart=always

@@ -33,6 +33,10 @@ spec:
     - name: postgresql
       restartOn: [/etc/postgresql/15/main/postgresql.conf]
       reloadOn: [/etc/postgresql/15/main/conf.d, /etc/postgresql/15/main/pg_hba.conf, /etc/postgresql/tls]
+      confirm: |
+        errors=$(runuser -u postgres -- psql -Atc "SELECT concat_ws(': ', name, error) FROM pg_file_settings WHERE error IS NOT NULL
+          UNION SELECT error FROM pg_hba_file_rules WHERE error IS NOT NULL")
+        echo "$errors"; test -z "$errors"
 
   commands:
     - name: role

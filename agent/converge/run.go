@@ -208,7 +208,7 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 	for _, j := range s.graph.needs[i] {
 		switch {
 		case !s.failed[j]:
-		case s.run.Outcomes[j].Refused() && resumes(ctx, s.resources[i]):
+		case s.run.Outcomes[j].Refused() && resumes(ctx, s.resources[i], &s.run.Outcomes[j]):
 		case !contested(s.run.Outcomes[j].Err):
 			return j
 		case fought < 0:
@@ -350,7 +350,7 @@ func bounded(s string) string {
 
 // retried reports whether the failure is that of an attempt, and not only of a look at the resource.
 func (o *Outcome) retried() bool {
-	return o.Changed || !errors.Is(o.Err, ErrAudit) && !contested(o.Err)
+	return o.Changed || !errors.Is(o.Err, ErrAudit) && !contested(o.Err) && !o.TakenBack()
 }
 
 // change converts the outcome for a report.

@@ -364,7 +364,7 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		if !checked[i] {
 			continue
 		}
-		o.Drift = o.Diff != "" && !o.Routine && p.right[i] && !p.predecessorChanged(i, run)
+		o.Drift = o.Diff != "" && !o.Routine && !o.TakenBack() && p.right[i] && !p.predecessorChanged(i, run)
 		held := errors.Is(o.Err, ErrHeld)
 		if !o.Waits() && !held {
 			p.right[i] = o.Err == nil || contested(o.Err)

@@ -127,7 +127,7 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	switch {
 	case blocked:
 		p.touched, p.retry, p.wait = time.Time{}, time.Time{}, 0
-	case leftAlone:
+	case leftAlone, o.TakenBack():
 		p.retry, p.wait = time.Time{}, 0
 	case errors.Is(o.Err, ErrPending):
 		p.retry, p.wait = now.Add(pendingRetry), 0

@@ -97,7 +97,8 @@ func (s *pass) waitsWith(ctx context.Context, i int) int {
 
 // waitIfMissing turns a NotFound failure or a refusal into waiting if a predecessor waits, since that may provide what is missing.
 func (s *pass) waitIfMissing(i int, o *Outcome) {
-	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && (errs.Is(o.Err, errs.NotFound) || o.Refused()) {
+	mayPass := errs.Is(o.Err, errs.NotFound) || o.Refused() && !o.TakenBack()
+	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && mayPass {
 		o.Err = fmt.Errorf("%w with %s: %w", ErrTurn, s.graph.names[with], o.Err)
 	}
 }

@@ -42,6 +42,9 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 		if len(s.ReloadOn) > 0 && strings.Contains(UnitName(s.Name), "@.") {
 			d.complain(join(p, "reloadOn"), "give it to each instance", "a template unit cannot be reloaded")
 		}
+		if s.Confirm != "" && len(s.ReloadOn) == 0 {
+			d.complain(join(p, "confirm"), "add reloadOn, or put the command into checks", "would never run: it follows a reload")
+		}
 	}
 	for _, site := range sites.Templates(spec) {
 		if site.Kind == "service" && !strings.HasSuffix(site.Path, ".validate") && len(tmpl.Secrets(site.Text)) > 0 {

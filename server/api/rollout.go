@@ -141,8 +141,9 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if r.GetPaused() != "" {
 		c.Paused = &none
 	}
+	retriable := len(snapshot.Retriable(req.Pool)) > 0
 	if r.GetHalted() != "" {
-		c.Halted = &none
+		c.Halted, c.Retry = &none, retriable
 	}
 	still := ""
 	if snapshot.Cluster().GetPaused() != "" {
@@ -164,6 +165,9 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	case why.AwaitsApproval(p, status):
 		c.Approved = true
 		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
+	case retriable:
+		c.Retry = true
+		return s.steer(ctx, req.RequestId, c, "the failing machines of pool %s try their files again%s", req.Pool, still)
 	}
 	return noChangeResponse(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s", req.Pool, still, status.Reason)
 }

@@ -48,7 +48,7 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 {
 		c.Address = addrs[0].String()
 	}
-	c.Copy = v.copy(m)
+	c.Copy, c.Retries = v.copy(m), m.GetStatus().GetRetries()
 	c.MetadataService, c.Spot = v.metadataService(m, pool)
 	return c
 }

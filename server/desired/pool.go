@@ -195,7 +195,7 @@ func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Ser
 		c.Name += ".service"
 	}
 	addStartup(c, s)
-	c.Validate = s.GetValidate()
+	c.Validate, c.Confirm = s.GetValidate(), s.GetConfirm()
 	c.Enabled = c.Running
 	if s.Enabled != nil {
 		c.Enabled = s.GetEnabled() && !s.GetMasked()

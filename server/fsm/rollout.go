@@ -201,6 +201,13 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
 		a.fitVpn(nil, pool)
 	}
+	if c.GetRetry() {
+		for _, id := range a.Retriable(name) {
+			m, _ := a.machine(id) // It was just listed.
+			m.Status.Retries++
+			a.Put(m)
+		}
+	}
 	if c.GetDone() {
 		a.proveRevision(pool)
 	}

@@ -9129,6 +9129,12 @@ components:
         restart:
           $ref: '#/components/schemas/Restart'
           description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
+        retries:
+          description: How often rollout resume has asked the machine to try files again that one of its services had rejected.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
         sessionSeen:
           description: True once the agent has opened a session with its current key. The join token is invalid from then on.
           type: boolean
@@ -9179,6 +9185,7 @@ components:
         - stillServes
         - grownDisks
         - publicAddress
+        - retries
       type: object
     MachineStatusInput:
       additionalProperties: false
@@ -9354,6 +9361,14 @@ components:
             - $ref: '#/components/schemas/RestartInput'
             - type: "null"
           description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
+        retries:
+          description: How often rollout resume has asked the machine to try files again that one of its services had rejected.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
         sessionSeen:
           description: True once the agent has opened a session with its current key. The join token is invalid from then on.
           type:
@@ -14775,6 +14790,9 @@ components:
     Service:
       description: Service is a systemd unit.
       properties:
+        confirm:
+          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+          type: string
         content:
           description: 'The complete unit file (systemd.unit(5)). Default: the unit installed on the system.'
           type: string
@@ -14799,7 +14817,7 @@ components:
             type: string
           type: array
         render:
-          description: Treat content, override, validate and initialize.command as templates.
+          description: Treat content, override, validate, confirm and initialize.command as templates.
           type: boolean
         restartOn:
           description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of the pool's files in it.
@@ -14826,6 +14844,7 @@ components:
         - reloadOn
         - validate
         - render
+        - confirm
       type: object
     ServiceCertificate:
       description: ServiceCertificate is a TLS key and certificate for each machine, valid as a server and as a client under its own and its pool's names. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
@@ -15000,6 +15019,12 @@ components:
       additionalProperties: false
       description: Service is a systemd unit.
       properties:
+        confirm:
+          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+          maxLength: 4096
+          type:
+            - string
+            - "null"
         content:
           description: 'The complete unit file (systemd.unit(5)). Default: the unit installed on the system.'
           maxLength: 65536
@@ -15042,7 +15067,7 @@ components:
             - array
             - "null"
         render:
-          description: Treat content, override, validate and initialize.command as templates.
+          description: Treat content, override, validate, confirm and initialize.command as templates.
           type:
             - boolean
             - "null"

@@ -206,6 +206,11 @@ func (f *file) Opponent(ctx context.Context) string {
 
 // Apply implements converge.Resource.
 func (f *file) Apply(ctx context.Context) error {
+	if !f.matched {
+		if err := f.pool.Keep(ctx, f.want.Path); err != nil {
+			return err
+		}
+	}
 	return systemdunit.Change(ctx, f.host, f.want.Path, func() error { return f.write(ctx) })
 }
 

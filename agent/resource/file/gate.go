@@ -174,14 +174,3 @@ func (g *gate) due(ctx context.Context, changes []change) (due []validator, err 
 	}
 	return due, nil
 }
-
-// Vet implements converge.Vetted. To repair drift is to restore what was in effect, which a refusal of other files must not prevent.
-func (f *file) Vet(ctx context.Context) error {
-	if f.matched {
-		return nil
-	}
-	return f.gate.pass(ctx)
-}
-
-// Vet implements converge.Vetted.
-func (g *unlisted) Vet(ctx context.Context) error { return g.gate.pass(ctx) }

@@ -9,18 +9,14 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/managed"
 	"github.com/provisionr/provisionr/agent/resource/internal/parts"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const (
-	// editsPath holds what the agent did to each file of which it has only parts.
-	editsPath = conffile.StateDir + "/parts.json"
-	maxEdits  = 16 << 20
-	// maxEdited bounds such a file.
-	maxEdited = 1 << 20
-)
+// maxEdited bounds a file of which the agent has only parts.
+const maxEdited = 1 << 20
 
 // edits is what it takes to give a file back.
 type edits struct {
@@ -31,7 +27,7 @@ type edits struct {
 
 func readEdits(h *host.Host) (map[string]edits, error) {
 	all := map[string]edits{}
-	err := conffile.LoadJSON(h, editsPath, maxEdits, &all)
+	err := conffile.LoadJSON(h, managed.EditsPath, managed.MaxRecord, &all)
 	return all, err
 }
 
@@ -44,7 +40,7 @@ func saveEdits(h *host.Host, path string, e *edits) error {
 	if delete(all, path); e != nil {
 		all[path] = *e
 	}
-	return conffile.SaveJSON(h, editsPath, all)
+	return conffile.SaveJSON(h, managed.EditsPath, all)
 }
 
 // editing is a file as it will be with other parts.

@@ -16,11 +16,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const (
-	notesPath = conffile.StateDir + "/files.json"
-	maxNotes  = 4 << 20
-)
-
 // notes is the persistent list of paths that the agent changed. It reveals which ones have left the manifest.
 type notes struct {
 	host *host.Host
@@ -42,7 +37,7 @@ func (n *notes) recordParents(to string) error {
 
 // read returns the recorded paths. A corrupt record counts as empty, so its files are left alone.
 func (n *notes) read() (paths []string, err error) {
-	err = conffile.LoadJSON(n.host, notesPath, maxNotes, &paths)
+	err = conffile.LoadJSON(n.host, managed.NotesPath, managed.MaxRecord, &paths)
 	return paths, err
 }
 
@@ -59,7 +54,7 @@ func (n *notes) set(name string, ours bool) error {
 	} else {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return p == name })
 	}
-	return conffile.SaveJSON(n.host, notesPath, paths)
+	return conffile.SaveJSON(n.host, managed.NotesPath, paths)
 }
 
 // has reports whether a path is recorded. The next write reports an error.
@@ -151,6 +146,9 @@ func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 
 // Apply implements converge.Resource.
 func (g *unlisted) Apply(ctx context.Context) error {
+	if err := g.pool.Keep(ctx, g.path); err != nil {
+		return err
+	}
 	if err := systemdunit.Change(ctx, g.host, g.path, func() error { return g.write(ctx) }); err != nil {
 		return err
 	}

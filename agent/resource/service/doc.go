@@ -8,7 +8,10 @@
 // are started too. Package vitals finds them, explains a failed start, and judges a unit that systemd is starting or restarting.
 //
 // A unit is reloaded when its reloadOn files have changed or were rewritten, unless it is restarted anyway. It is never restarted
-// instead. Units start, restart and reload in the order of their After= and Before=.
+// instead. Units start, restart and reload in the order of their After= and Before=; [decide] says which of these is due.
+//
+// A unit that served and rejects a change of its files gets the previous ones back. The change then counts as refused, and the unit is
+// kept running as it was, until the pool changes or a retry is asked for.
 //
 // A oneshot unit runs once, and again when its files change. A unit listed as stopped is not interrupted when a timer, path
 // or socket has activated it. For a template only the files are managed; its instances are separate services, which restart

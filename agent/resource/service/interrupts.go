@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -88,28 +89,38 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		}
 		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
 	}
-	if status, err := s.vitals.Look(ctx, s.want.Name); err != nil || !status.Serves {
+	if s, err = s.inEffect(); err != nil {
 		return "", err
+	}
+	is, _, lookErr := s.look(ctx, u)
+	why, whyErr := s.outdatedAfter(u)
+	// A change that has begun is completed even if the machine has lost its turn.
+	is.turn, err = s.starts.Begun(s.want.Name, s.watched)
+	is.outdated = why != ""
+	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(is).has(awaitTurn) {
+		return "", err
+	}
+	return starts.Restart([]string{s.want.Name}, why), nil
+}
+
+// outdatedAfter is like outdated, but for the time when the unit's own files have been written.
+func (s *service) outdatedAfter(u host.Unit) (string, error) {
+	if s.trial.RestartOwed {
+		return s.outdated(u)
 	}
 	now, err := s.hashAfter()
 	if err != nil {
 		return "", err
 	}
 	changed, err := s.changed(now)
-	if err != nil {
-		return "", err
-	}
-	if len(changed) > 0 {
-		if begun, err := s.starts.Begun(s.want.Name, s.watched); begun || err != nil {
-			return "", err
-		}
-		return starts.Restart([]string{s.want.Name}, "changed since its start: "+strings.Join(changed, ", ")), nil
+	if err != nil || len(changed) > 0 {
+		return "changed since its start: " + strings.Join(changed, ", "), err
 	}
 	gone, err := starts.Replaced(s.host, u.MainPID)
 	if err != nil || gone == "" {
 		return "", err
 	}
-	return starts.Restart([]string{s.want.Name}, gone+" was replaced"), nil
+	return gone + " was replaced", nil
 }
 
 // New implements converge.Newcomer: a unit is new if it is not running and the agent has never started it.
@@ -129,7 +140,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 		return nil, err
 	}
 	for _, unit := range s.units {
-		files, err := unitFiles(s.host, unit)
+		files, err := s.unitFiles(unit)
 		if err != nil {
 			return nil, err
 		}

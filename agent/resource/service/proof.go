@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -32,9 +33,13 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 	}
 	// Finding the cause of a failure may take longer than the other proofs have. The monitor sets its own limit.
 	ctx, monitor := context.WithoutCancel(ctx), p.State.Monitor(p.Host)
+	var reloaded []string
 	for _, want := range p.State.Pool.GetServices() {
 		if !vitals.Followed(want) {
 			continue
+		}
+		if unconfirmed(ctx, p.Host, want.GetName()) {
+			reloaded = append(reloaded, want.GetName())
 		}
 		status, err := monitor.Look(ctx, want.GetName())
 		if err != nil && v.Failure == nil {
@@ -48,6 +53,10 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		if v.Failure == nil && !prove.Failing(last, "service") || vitals.Graver(status.Failure.Kind, v.Failure.GetKind()) {
 			v = prove.FailedWith(v.Expected, status.Failure.Of(resource))
 		}
+	}
+	if v.State == agentv1.ProofState_PROOF_STATE_PROVEN && len(reloaded) > 0 {
+		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
+		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
 	return v
 }

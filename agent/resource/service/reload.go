@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -21,29 +23,39 @@ func OnlyReloads(diff string) bool {
 }
 
 // pendingReload says why the unit must be reloaded, or "". One that systemd is starting or stopping is judged after that.
-func (s *service) pendingReload(u host.Unit) (string, error) {
+func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error) {
 	if u.Changing() {
 		return "", nil
 	}
+	switch files, err := s.unread(); {
+	case err != nil:
+		return "", err
+	case len(files) > 0:
+		return reloadDue + strings.Join(slices.Sorted(maps.Keys(files)), ", "), nil
+	case s.trial.ReloadOwed:
+		return reloadDue + "its last accepted files", nil
+	case s.want.Confirm != "" && unconfirmed(ctx, s.host, s.want.Name):
+		return reloadDue + "a confirmation", nil
+	}
+	return "", nil
+}
+
+// unread returns the hashes of the files that have changed since the unit was started or reloaded with them.
+func (s *service) unread() (map[string]string, error) {
 	loaded, err := starts.Loaded(s.host, s.want.Name)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	files := slices.Clone(s.want.ReloadOn)
-	for _, path := range slices.Sorted(maps.Keys(loaded)) {
+	for path := range loaded {
 		// A file that has left the manifest is gone, or has its original content again.
 		if !s.listed[path] && !slices.Contains(files, path) && !slices.Contains(s.watched, path) {
 			files = append(files, path)
 		}
 	}
 	now, err := starts.Hash(s.host, files)
-	if err != nil {
-		return "", err
-	}
-	if files = slices.DeleteFunc(files, func(path string) bool { return now[path] == loaded[path] }); len(files) == 0 {
-		return "", nil
-	}
-	return reloadDue + strings.Join(files, ", "), nil
+	maps.DeleteFunc(now, func(path, sum string) bool { return sum == loaded[path] })
+	return now, err
 }
 
 // Reloads implements converge.Reloading.
@@ -52,24 +64,19 @@ func (s *service) Reloads(ctx context.Context) (string, error) {
 	if err != nil || !u.Runs() || !s.want.Running {
 		return "", err
 	}
-	if due, err := s.pendingReload(u); err != nil || due == "" {
+	if due, err := s.pendingReload(ctx, u); err != nil || due == "" {
 		return "", err
 	}
 	return starts.Reload([]string{s.want.Name}, "it has yet to read its files"), nil
 }
 
-// startedWith records the reloadOn files of a start. A unit that cannot reload fails now, and not only at its first change.
-func (s *service) startedWith(ctx context.Context, files map[string]string) error {
-	if len(files) > 0 {
-		d, err := s.host.Units.Inspect(ctx, s.want.Name)
-		if err != nil {
-			return err
-		}
-		if !d.CanReload {
-			return s.cannotReload()
-		}
+// canReload reports whether the unit can reload, or need not. The reload itself reports an error.
+func (s *service) canReload(ctx context.Context) bool {
+	if len(s.want.ReloadOn) == 0 {
+		return true
 	}
-	return starts.PutLoaded(s.host, s.want.Name, files)
+	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	return err != nil || d.CanReload
 }
 
 func (s *service) cannotReload() error {
@@ -80,26 +87,45 @@ func (s *service) cannotReload() error {
 	}
 }
 
-// reload reloads the unit, whose reloadOn files have these hashes.
-func (s *service) reload(ctx context.Context, files map[string]string) error {
+// reload reloads the unit, and records its files as taken or as suspect.
+func (s *service) reload(ctx context.Context) error {
+	files, hashErr := starts.Hash(s.host, s.want.ReloadOn)
+	unread, unreadErr := s.unread()
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	if err := errors.Join(hashErr, unreadErr, err); err != nil {
+		return err
+	}
+	err = s.reloadFamily(ctx, d)
 	switch {
+	case s.fellBack:
 	case err != nil:
-		return err
-	case d.CanReload:
-		// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
-		for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {
-			if err := s.reloadUnit(ctx, unit); err != nil {
-				return err
-			}
+		if s.trial.Suspects = unread; len(unread) == 0 {
+			s.trial.Suspects = files
 		}
-	case len(files) > 0:
-		return s.cannotReload()
+		err = errors.Join(err, s.saveTrial())
+	default:
+		note := conffile.File{Path: unconfirmedDir + s.want.Name, Content: []byte(d.Invocation), Absent: s.want.Confirm != ""}
+		err = conffile.Apply(s.host, &note)
 	}
-	if err := s.forgetRestarts(files); err != nil {
+	if err != nil {
 		return err
 	}
-	return starts.PutLoaded(s.host, s.want.Name, files)
+	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.took())
+}
+
+// reloadFamily reloads the unit and those that it passes a reload on to, and has that confirmed.
+func (s *service) reloadFamily(ctx context.Context, d host.Detail) error {
+	before := s.host.Processes(d.Group)
+	// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
+	for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {
+		if err := s.reloadUnit(ctx, unit); err != nil {
+			return err
+		}
+	}
+	if s.want.Confirm == "" || !d.Runs() {
+		return nil
+	}
+	return s.confirm(ctx, d, before)
 }
 
 func (s *service) reloadUnit(ctx context.Context, unit string) error {

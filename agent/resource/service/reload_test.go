@@ -93,7 +93,7 @@ func TestFailedReloadOfAPartIsExplainedAndTriedAgain(t *testing.T) {
 	r.units.Fail("reload part.service", errors.New("the job failed"))
 	r.commands.Answer("journalctl", `{"MESSAGE":"unknown directive","_PID":"7"}`)
 	r.files("/etc/site", "typo", "/etc/port", "80")
-	f, _ := errors.AsType[*converge.Failure](r.run("reload web, reload part").Err())
+	f, _ := errors.AsType[*converge.Failure](r.run("reload web, reload part, reload web, reload part").Err())
 	if want := "cannot reload part.service: unknown directive"; f == nil || f.Cause != want || f.Kind != agentv1.FailureKind_FAILURE_KIND_UNIT {
 		t.Errorf("got %+v, want %s", f, want)
 	}

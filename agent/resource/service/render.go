@@ -28,7 +28,7 @@ func rendered(s *desired.State) (services []*agentv1.Service, broken map[string]
 }
 
 func fill(r *render.Renderer, want *agentv1.Service) error {
-	texts, command := []*string{want.Content, want.Override}, want.Initialize.GetCommand()
+	texts, command := []*string{want.Content, want.Override, &want.Confirm}, want.Initialize.GetCommand()
 	for i := range command {
 		texts = append(texts, &command[i])
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -24,7 +25,10 @@ type rig struct {
 	units    *hosttest.Units
 	pool     *agentv1.PoolComponent
 	// wait means that it is not the machine's turn.
-	wait bool
+	wait    bool
+	retries uint32
+	// monitor, if set, outlasts the runs.
+	monitor *vitals.Monitor
 }
 
 // newRig returns a machine on which the services are installed and can reload, but do not run yet.
@@ -52,8 +56,12 @@ func (r *rig) files(pairs ...string) {
 	}
 }
 
+func (r *rig) state() *desired.State {
+	return &desired.State{Machine: &agentv1.MachineComponent{Name: "web-1", Retries: r.retries}, Pool: r.pool, Vitals: r.monitor}
+}
+
 func (r *rig) resources() []converge.Resource {
-	s := &desired.State{Machine: &agentv1.MachineComponent{Name: "web-1"}, Pool: r.pool}
+	s := r.state()
 	return append(file.New(s, &r.host), service.New(s, &r.host, "file")...)
 }
 

@@ -44,7 +44,7 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
 	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
-	monitor := s.Monitor(h)
+	monitor, pool := s.Monitor(h), starts.Of(s, h)
 	list, others := []converge.Resource{gone}, &peers{unlisted: gone}
 	for _, want := range s.Pool.GetServices() {
 		if base, ending := splitName(want.Name); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
@@ -54,6 +54,10 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 	templates, files := make(map[string]*agentv1.Service), make(map[string]bool)
 	for _, f := range s.Pool.GetFiles() {
 		files[f.Path] = true
+	}
+	downloads := make(map[string]bool)
+	for _, d := range s.Pool.GetDownloads() {
+		downloads[d.Path] = true
 	}
 	services, broken := rendered(s)
 	for _, want := range services {
@@ -65,7 +69,7 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 		gone.listed[want.Name] = true
 		one := &service{
 			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
-			units: []*agentv1.Service{want}, prerequisites: prerequisites,
+			units: []*agentv1.Service{want}, prerequisites: prerequisites, machine: s.Machine, pool: pool, downloads: downloads,
 			broken: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]),
 		}
 		if of := templates[templateOf(want.Name)]; of != nil {
@@ -83,17 +87,19 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 }
 
 type service struct {
-	host   *host.Host
-	want   *agentv1.Service
-	starts *starts.Record
-	vitals *vitals.Monitor
+	host    *host.Host
+	want    *agentv1.Service
+	starts  *starts.Record
+	pool    *starts.Pool
+	machine *agentv1.MachineComponent
+	vitals  *vitals.Monitor
 	// watched lists the files whose change restarts the unit.
 	watched []string
 	// triggered means that a listed timer, path or socket activates this unit.
 	triggered bool
 	peers     *peers
-	// listed are the paths of the pool's files.
-	listed map[string]bool
+	// listed are the paths of the pool's files, and downloads those of its downloads.
+	listed, downloads map[string]bool
 	// units holds the manifest's entries for the unit and its template.
 	units []*agentv1.Service
 	// startup holds the resources that precede the first start.
@@ -102,6 +108,9 @@ type service struct {
 	prerequisites []string
 	// broken is why the unit's templates cannot be rendered. Nothing is done to such a unit.
 	broken error
+	// trial is the latest change of its files, and fellBack means that it was rejected. Only [service.inEffect] sets them.
+	trial    starts.Trial
+	fellBack bool
 }
 
 // Name implements converge.Resource.
@@ -121,6 +130,10 @@ func (s *service) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (s *service) Check(ctx context.Context) (converge.Diff, error) {
+	s, err := s.inEffect()
+	if err != nil {
+		return converge.Diff{}, err
+	}
 	set, err := s.files()
 	if err != nil {
 		return converge.Diff{}, err
@@ -143,7 +156,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		if err != nil {
 			return converge.Diff{}, err
 		}
-		reload, err := s.pendingReload(u)
+		unread, err := s.pendingReload(ctx, u)
 		if err != nil {
 			return converge.Diff{}, err
 		}
@@ -151,59 +164,23 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		if err != nil {
 			return converge.Diff{}, err
 		}
-		diffs = append(diffs, cmp.Or(why, reload))
+		diffs = append(diffs, cmp.Or(why, unread))
 		for _, unit := range down {
 			diffs = append(diffs, unit+" is down, wanted running")
 		}
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...), Futile: s.vitals.Loops(s.want.Name)}, nil
-}
-
-// files returns the desired unit file and drop-in, which depend on what exists.
-func (s *service) files() (*conffile.Set, error) {
-	if s.broken != nil {
-		return nil, s.broken
+	loops := s.vitals.Loops(s.want.Name)
+	if s.fellBack || loops && s.onTrial() {
+		diffs = append(diffs, "rejects its new files")
 	}
-	files, err := unitFiles(s.host, s.want)
-	if err != nil {
-		return nil, err
-	}
-	return conffile.NewSet(s.host, "unit-"+s.want.Name, files...), nil
-}
-
-// write updates the unit's files. If [Install] changes, it disables the unit so that Apply re-enables it with the new targets.
-func (s *service) write(ctx context.Context) error {
-	set, err := s.files()
-	if err != nil {
-		return err
-	}
-	before, was := s.installSection()
-	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !was {
-		return err
-	}
-	if now, is := s.installSection(); !is || now == before {
-		return nil
-	}
-	u, err := s.host.Units.Unit(ctx, s.want.Name)
-	if err != nil || !canDisable(u) {
-		return err
-	}
-	return s.host.Units.Disable(ctx, s.want.Name)
-}
-
-// installSection returns the [Install] section of the unit file, and whether the file exists.
-func (s *service) installSection() (section string, is bool) {
-	text, err := s.host.ReadFile(contentPath(s.want.Name))
-	if err != nil {
-		return "", false
-	}
-	_, section, _ = strings.Cut(string(text), "\n[Install]\n")
-	section, _, _ = strings.Cut(section, "\n[")
-	return section, true
+	return converge.Diff{Text: textdiff.Join(diffs...), Futile: loops}, nil
 }
 
 // outdated says why a unit that runs must be restarted, or "".
 func (s *service) outdated(u host.Unit) (string, error) {
+	if s.trial.RestartOwed {
+		return "it has its last accepted files back", nil
+	}
 	now, err := starts.Hash(s.host, s.watched)
 	if err != nil {
 		return "", err
@@ -326,11 +303,28 @@ func startsAtBoot(u host.Unit) bool {
 
 func canDisable(u host.Unit) bool { return u.File == "enabled" || u.File == "enabled-runtime" }
 
-// Apply implements converge.Resource.
-func (s *service) Apply(ctx context.Context) error {
+// Apply implements converge.Resource. The runner calls it outside a turn only if nothing would be interrupted.
+func (s *service) Apply(ctx context.Context) error { return s.apply(ctx, true) }
+
+func (s *service) apply(ctx context.Context, turn bool) error {
 	if err := s.write(ctx); err != nil {
 		return err
 	}
+	s, err := s.inEffect()
+	switch {
+	case err != nil:
+		return err
+	case !s.fellBack:
+		return s.setState(ctx, turn)
+	}
+	if err := s.restore(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(s.setState(ctx, turn), s.trial.Refusal(s.want.Name))
+}
+
+// setState has the unit masked, enabled and running as desired.
+func (s *service) setState(ctx context.Context, turn bool) error {
 	u, err := s.find(ctx)
 	if err != nil {
 		return err
@@ -375,7 +369,7 @@ func (s *service) Apply(ctx context.Context) error {
 	if err != nil || !s.want.Running {
 		return err
 	}
-	return s.start(ctx, u)
+	return s.steer(ctx, u, turn)
 }
 
 // find returns the unit's state. A unit whose file is new is only found once systemd has read the unit files again.

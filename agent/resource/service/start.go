@@ -8,13 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// start starts the unit, restarts it if it is outdated or else reloads it if that is due, and starts its parts that are down. A unit
-// that systemd is still starting, or will restart by itself, is left to the proof.
-func (s *service) start(ctx context.Context, u host.Unit) error {
+// start starts or restarts the unit, and records its files. renewed says that they are not those of its last successful start.
+func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bool) error {
 	// Hash first, so that the next check notices changes made during the start.
 	now, err := starts.Hash(s.host, s.watched)
 	if err != nil {
@@ -24,47 +25,24 @@ func (s *service) start(ctx context.Context, u host.Unit) error {
 	if err != nil {
 		return err
 	}
-	reload, err := s.pendingReload(u)
-	if err != nil {
+	if err := s.refresh(ctx, renewed); err != nil {
 		return err
 	}
-	up, err := s.up(u)
-	if err != nil {
-		return err
-	}
-	why, err := s.outdated(u)
-	if err != nil {
-		return err
-	}
-	// The monitor must see how the last run ended before a new one hides it.
+	all := maps.Clone(now)
+	maps.Copy(all, loading)
+	failure := s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, renewed))
 	status, err := s.vitals.Look(ctx, s.want.Name)
 	if err != nil {
-		return err
+		return errors.Join(failure, err)
 	}
-	switch {
-	case !up || why != "":
-		outdated := why != "" || reload != "" || status.Unstarted
-		if err := s.refresh(ctx, outdated); err != nil {
-			return err
-		}
-		all := maps.Clone(now)
-		maps.Copy(all, loading)
-		failure := s.launch(ctx, u, up, s.vitals.Starting(s.want.Name, all, outdated))
-		if status, err = s.vitals.Look(ctx, s.want.Name); err != nil {
-			return errors.Join(failure, err)
-		}
-		if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
-			return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
-		}
-		// Record it even if a part has failed, so that retries do not restart the parts that work.
-		if err := s.starts.Put(s.want.Name, now); err != nil {
-			return err
-		}
-		err = s.startedWith(ctx, loading)
-	case reload != "":
-		err = s.reload(ctx, loading)
+	if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
+		return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
 	}
-	return errors.Join(err, s.revive(ctx, status.Down))
+	if !s.canReload(ctx) {
+		loading = nil // The reload stays due, and keeps failing.
+	}
+	// Record it even if a part has failed, so that retries do not restart the parts that work.
+	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.took())
 }
 
 // refresh has systemd see the unit as it would at a boot. The parts of a wrapper may come from a generator, which derives them from
@@ -107,20 +85,21 @@ func (s *service) underway(ctx context.Context) bool {
 	return err == nil && (d.Changing() || d.Queued)
 }
 
-// revive starts members of the unit's family. It takes a restart to start one that systemd calls active.
-func (s *service) revive(ctx context.Context, down []string) error {
-	if len(down) == 0 {
-		return nil
+// revive starts the unit's parts that are down. It takes a restart to start one that systemd calls active.
+func (s *service) revive(ctx context.Context) error {
+	down, err := s.vitals.Down(ctx, s.want.Name)
+	if down = s.partsOf(down); err != nil || len(down) == 0 {
+		return err
 	}
 	failures := make(map[string]error)
 	for _, unit := range down {
 		failures[unit] = s.host.Units.Restart(ctx, unit)
 	}
 	status, err := s.vitals.Look(ctx, s.want.Name)
-	if err != nil || len(status.Down) == 0 {
+	if down = s.partsOf(status.Down); err != nil || len(down) == 0 {
 		return err
 	}
-	return s.explain(ctx, status.Down, failures[status.Down[0]])
+	return s.explain(ctx, down, failures[down[0]])
 }
 
 // explain returns why units did not start: in the words of the first that ran, else in those of the job, whose error may be nil.
@@ -130,10 +109,13 @@ func (s *service) explain(ctx context.Context, units []string, job error) error 
 			return f
 		}
 	}
-	if job != nil {
-		return job
+	if job == nil {
+		job = fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", units[0])
 	}
-	return fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", units[0])
+	if s.onTrial() {
+		return &converge.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_UNIT, Cause: job.Error()}
+	}
+	return job
 }
 
 // startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.

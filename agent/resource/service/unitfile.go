@@ -1,10 +1,13 @@
 package service
 
 import (
+	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
@@ -64,4 +67,76 @@ func templateOf(unit string) string {
 func splitName(unit string) (base, ending string) {
 	ext := path.Ext(unit)
 	return strings.TrimSuffix(unit, ext), strings.TrimPrefix(ext, ".")
+}
+
+// unitFiles returns the desired files of the unit or its template, without those that a unit has rejected.
+func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
+	files, err := unitFiles(s.host, of)
+	return slices.DeleteFunc(files, func(f conffile.File) bool {
+		_, refused := errors.AsType[*converge.Refusal](s.pool.Refusal(f.Path))
+		return refused
+	}), err
+}
+
+// keepUnitFiles saves those that are about to change, for the unit or for a template's instances.
+func (s *service) keepUnitFiles(ctx context.Context) error {
+	var users []string
+	for _, other := range s.peers.services {
+		if other.want.Name == s.want.Name || templateOf(other.want.Name) == s.want.Name {
+			users = append(users, other.want.Name)
+		}
+	}
+	files, err := s.unitFiles(s.want)
+	for _, f := range files {
+		if diff, _ := conffile.Check(s.host, &f); diff != "" { // The write reports the error.
+			err = errors.Join(err, s.pool.Keep(ctx, f.Path, users...))
+		}
+	}
+	return err
+}
+
+// files returns the desired unit file and drop-in, which depend on what exists.
+func (s *service) files() (*conffile.Set, error) {
+	if s.broken != nil {
+		return nil, s.broken
+	}
+	files, err := s.unitFiles(s.want)
+	if err != nil {
+		return nil, err
+	}
+	return conffile.NewSet(s.host, "unit-"+s.want.Name, files...), nil
+}
+
+// write updates the unit's files. If [Install] changes, it disables the unit so that Apply re-enables it with the new targets.
+func (s *service) write(ctx context.Context) error {
+	set, err := s.files()
+	if err != nil {
+		return err
+	}
+	if err := s.keepUnitFiles(ctx); err != nil {
+		return err
+	}
+	before, was := s.installSection()
+	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !was {
+		return err
+	}
+	if now, is := s.installSection(); !is || now == before {
+		return nil
+	}
+	u, err := s.host.Units.Unit(ctx, s.want.Name)
+	if err != nil || !canDisable(u) {
+		return err
+	}
+	return s.host.Units.Disable(ctx, s.want.Name)
+}
+
+// installSection returns the [Install] section of the unit file, and whether the file exists.
+func (s *service) installSection() (section string, is bool) {
+	text, err := s.host.ReadFile(contentPath(s.want.Name))
+	if err != nil {
+		return "", false
+	}
+	_, section, _ = strings.Cut(string(text), "\n[Install]\n")
+	section, _, _ = strings.Cut(section, "\n[")
+	return section, true
 }

@@ -58,6 +58,7 @@ func Of(spec *provisionrv1.PoolSpec) (all []Site) {
 		add("content", s.GetContent())
 		add("override", s.GetOverride())
 		add("validate", s.GetValidate())
+		add("confirm", s.GetConfirm())
 		for j, word := range s.GetInitialize().GetCommand() {
 			add(fmt.Sprintf("initialize.command[%d]", j), word)
 		}

@@ -4339,6 +4339,8 @@ type MachineComponent struct {
 	Spot bool `protobuf:"varint,27,opt,name=spot,proto3" json:"spot,omitempty"`
 	// The size in GiB to which each disk has grown since the launch, in the order of hardware.disks. 0 for a disk that has not.
 	GrownDisks []uint32 `protobuf:"varint,70,rep,packed,name=grown_disks,json=grownDisks,proto3" json:"grown_disks,omitempty"`
+	// Rises when files that a service has rejected are to be tried again.
+	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
 	// Set while the machine's kept disks are copied to or from another machine of its slot.
 	Copy          *Copy `protobuf:"bytes,50,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4569,6 +4571,13 @@ func (x *MachineComponent) GetGrownDisks() []uint32 {
 		return x.GrownDisks
 	}
 	return nil
+}
+
+func (x *MachineComponent) GetRetries() uint32 {
+	if x != nil {
+		return x.Retries
+	}
+	return 0
 }
 
 func (x *MachineComponent) GetCopy() *Copy {
@@ -7391,8 +7400,9 @@ type Service struct {
 	Initialize *Initializer  `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	ReloadOn   []string      `protobuf:"bytes,10,rep,name=reload_on,json=reloadOn,proto3" json:"reload_on,omitempty"`
 	Validate   string        `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
-	// True if content, override, validate and initialize.command are templates.
-	Render        bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
+	// True if content, override, validate, confirm and initialize.command are templates.
+	Render        bool   `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
+	Confirm       string `protobuf:"bytes,20,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7509,6 +7519,13 @@ func (x *Service) GetRender() bool {
 		return x.Render
 	}
 	return false
+}
+
+func (x *Service) GetConfirm() string {
+	if x != nil {
+		return x.Confirm
+	}
+	return ""
 }
 
 // Dependency is a TCP port in a pool that must accept connections before a service first starts.
@@ -9131,7 +9148,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05whole\x18\x02 \x01(\bR\x05whole\"3\n" +
 	"\tComponent\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x12\n" +
-	"\x04body\x18\x02 \x01(\fR\x04body\"\x90\t\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\xaa\t\n" +
 	"\x10MachineComponent\x12\x1d\n" +
 	"\n" +
 	"machine_id\x18\x01 \x01(\tR\tmachineId\x12\x12\n" +
@@ -9166,7 +9183,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x10metadata_service\x18\x1a \x01(\tR\x0fmetadataService\x12\x12\n" +
 	"\x04spot\x18\x1b \x01(\bR\x04spot\x12\x1f\n" +
 	"\vgrown_disks\x18F \x03(\rR\n" +
-	"grownDisks\x12\"\n" +
+	"grownDisks\x12\x18\n" +
+	"\aretries\x18G \x01(\rR\aretries\x12\"\n" +
 	"\x04copy\x182 \x01(\v2\x0e.agent.v1.CopyR\x04copy\x1aA\n" +
 	"\x13PackageMirrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -9447,7 +9465,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04drop\x18\b \x01(\bR\x04drop\"5\n" +
 	"\tPortRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\x9a\x03\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xb4\x03\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x18\n" +
@@ -9464,7 +9482,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\treload_on\x18\n" +
 	" \x03(\tR\breloadOn\x12\x1a\n" +
 	"\bvalidate\x18\v \x01(\tR\bvalidate\x12\x16\n" +
-	"\x06render\x18\f \x01(\bR\x06renderB\n" +
+	"\x06render\x18\f \x01(\bR\x06render\x12\x18\n" +
+	"\aconfirm\x18\x14 \x01(\tR\aconfirmB\n" +
 	"\n" +
 	"\b_contentB\v\n" +
 	"\t_override\"4\n" +

@@ -1688,8 +1688,11 @@ type Service struct {
 	// A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at
 	// their real paths.
 	Validate string `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
-	// Treat content, override, validate and initialize.command as templates.
-	Render        bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
+	// Treat content, override, validate, confirm and initialize.command as templates.
+	Render bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
+	// A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise
+	// it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
+	Confirm       string `protobuf:"bytes,13,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1806,6 +1809,13 @@ func (x *Service) GetRender() bool {
 		return x.Render
 	}
 	return false
+}
+
+func (x *Service) GetConfirm() string {
+	if x != nil {
+		return x.Confirm
+	}
+	return ""
 }
 
 // Command is a shell script that brings about something that no other field can say, such as a database. It runs when its guard does
@@ -2469,7 +2479,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\bprotocol\x18\x02 \x01(\tB\x15\xbaH\x12r\x10\x18\x102\f^[a-z0-9-]*$R\bprotocol\x12>\n" +
 	"\x05ports\x18\x03 \x03(\tB(\xbaH%\x92\x01\"\x10@\"\x1er\x1c2\x1a^[0-9]{1,5}(-[0-9]{1,5})?$R\x05ports\x12'\n" +
 	"\x04from\x18\x04 \x03(\tB\x13\xbaH\x10\x92\x01\r\b\x01\x10@\"\ar\x05\x10\x01\x18\x80\x01R\x04from\x12\x12\n" +
-	"\x04drop\x18\x05 \x01(\bR\x04drop\"\x82\x05\n" +
+	"\x04drop\x18\x05 \x01(\bR\x04drop\"\xaa\x05\n" +
 	"\aService\x124\n" +
 	"\x04name\x18\x01 \x01(\tB \xbaH\x1d\xc8\x01\x01r\x18\x18\xff\x012\x13^[A-Za-z0-9:_.@-]+$R\x04name\x12/\n" +
 	"\x05state\x18\x02 \x01(\tB\x19\xbaH\x16r\x14R\x00R\arunningR\astoppedR\x05state\x12\x1d\n" +
@@ -2488,7 +2498,8 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\treload_on\x18\n" +
 	" \x03(\tB\x17\xbaH\x10\x92\x01\r\x10@\"\tr\a2\x05^/.+$\xb0\xed\x18\x06R\breloadOn\x12(\n" +
 	"\bvalidate\x18\v \x01(\tB\f\xbaH\x05r\x03(\x80 \xb0\xed\x18\x06R\bvalidate\x12\x1c\n" +
-	"\x06render\x18\f \x01(\bB\x04\xb0\xed\x18\x06R\x06renderB\n" +
+	"\x06render\x18\f \x01(\bB\x04\xb0\xed\x18\x06R\x06render\x12&\n" +
+	"\aconfirm\x18\r \x01(\tB\f\xbaH\x05r\x03(\x80 \xb0\xed\x18\aR\aconfirmB\n" +
 	"\n" +
 	"\b_enabledB\n" +
 	"\n" +

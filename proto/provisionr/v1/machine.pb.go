@@ -571,6 +571,8 @@ type MachineStatus struct {
 	Standby *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=standby,proto3" json:"standby,omitempty"`
 	// The public IPv4 address that the provider lists for the machine, if any. It has no DNS records.
 	PublicAddress string `protobuf:"bytes,61,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
+	// How often rollout resume has asked the machine to try files again that one of its services had rejected.
+	Retries       uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -876,6 +878,13 @@ func (x *MachineStatus) GetPublicAddress() string {
 		return x.PublicAddress
 	}
 	return ""
+}
+
+func (x *MachineStatus) GetRetries() uint32 {
+	if x != nil {
+		return x.Retries
+	}
+	return 0
 }
 
 // Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
@@ -2933,7 +2942,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06served\x18\a \x01(\bB\x04\xb0\xed\x18\x05R\x06served\x12 \n" +
 	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
 	"\n" +
-	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\"\xbb\r\n" +
+	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\"\xdb\r\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2980,7 +2989,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\vgrown_disks\x18F \x03(\rB\x04\xb0\xed\x18\x06R\n" +
 	"grownDisks\x12:\n" +
 	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\astandby\x12+\n" +
-	"\x0epublic_address\x18= \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\"\x92\x01\n" +
+	"\x0epublic_address\x18= \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\x12\x1e\n" +
+	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\"\x92\x01\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +

@@ -2762,7 +2762,9 @@ type SteerRollout struct {
 	// That slot's failure.
 	Failure *v1.Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Why the leader holds the change back. One without a kind clears it. A command with this field changes nothing else.
-	Wait          *v1.RolloutWait `protobuf:"bytes,11,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *v1.RolloutWait `protobuf:"bytes,11,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Have the pool's machines try files again that a service has rejected.
+	Retry         bool `protobuf:"varint,12,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2872,6 +2874,13 @@ func (x *SteerRollout) GetWait() *v1.RolloutWait {
 		return x.Wait
 	}
 	return nil
+}
+
+func (x *SteerRollout) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
 }
 
 // ReplaceMachine schedules a machine for replacement in its turn.
@@ -6082,7 +6091,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"K\n" +
 	"\aEndTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8c\x03\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xa8\x03\n" +
 	"\fSteerRollout\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -6097,7 +6106,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06failed\x18\t \x01(\tR\x06failed\x126\n" +
 	"\afailure\x18\n" +
 	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x124\n" +
-	"\x04wait\x18\v \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04waitB\t\n" +
+	"\x04wait\x18\v \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04wait\x12\x1a\n" +
+	"\x05retry\x18\f \x01(\bB\x04\xb0\xed\x18\aR\x05retryB\t\n" +
 	"\a_haltedB\t\n" +
 	"\a_pausedB\n" +
 	"\n" +

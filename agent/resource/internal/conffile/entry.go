@@ -176,6 +176,9 @@ func Save(h *host.Host, name string) (converge.SavedFile, error) {
 	return saved, err
 }
 
+// Whole reports whether Save has read all of a file.
+func Whole(f converge.SavedFile) bool { return len(f.Content) <= maxRead }
+
 // Restore puts back what Save found.
 func Restore(h *host.Host, f converge.SavedFile) error {
 	if f.Link != "" {

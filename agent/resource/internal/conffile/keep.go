@@ -27,7 +27,8 @@ const (
 	ownHead = "# Managed by provisionr-agent"
 )
 
-func keptPath(name string) string { return KeptDir + path.Clean("/"+name) + "~" }
+// KeptPath returns the entry of KeptDir for a path.
+func KeptPath(name string) string { return KeptDir + path.Clean("/"+name) + "~" }
 
 // Keep backs up the original at a path, or records that there is none. Later calls do nothing.
 func Keep(h *host.Host, name string) error {
@@ -36,7 +37,7 @@ func Keep(h *host.Host, name string) error {
 	if err != nil || info != nil && !info.Mode().IsRegular() && info.Mode()&fs.ModeSymlink == 0 {
 		return err
 	}
-	if Exists(h, keptPath(name)) {
+	if Exists(h, KeptPath(name)) {
 		return nil
 	}
 	if info != nil && info.Mode().IsRegular() {
@@ -48,7 +49,7 @@ func Keep(h *host.Host, name string) error {
 			info = nil
 		}
 	}
-	if err := keep(h, dir, base, info, keptPath(name)); err != nil {
+	if err := keep(h, dir, base, info, KeptPath(name)); err != nil {
 		return fmt.Errorf("cannot back up %s: %w", name, err)
 	}
 	return nil
@@ -92,7 +93,7 @@ func link(dir *os.Root, base string, to *os.Root, name string) error {
 // Before returns the status of a path's original: the backup, or the file itself if the agent never changed it. If there was no
 // original, the error is fs.ErrNotExist.
 func Before(h *host.Host, name string) (syscall.Stat_t, error) {
-	kept := keptPath(name)
+	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Stat(h, name)
@@ -113,7 +114,7 @@ func isNothing(h *host.Host, kept string, st *syscall.Stat_t) bool {
 
 // Kept reports whether a path's original has been backed up.
 func Kept(h *host.Host, name string) bool {
-	kept := keptPath(name)
+	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	return err == nil && !isNothing(h, kept, &st)
 }
@@ -121,13 +122,13 @@ func Kept(h *host.Host, name string) bool {
 // Original returns where a path's original is: in its backup, or else at the path.
 func Original(h *host.Host, name string) string {
 	if Kept(h, name) {
-		return keptPath(name)
+		return KeptPath(name)
 	}
 	return name
 }
 
 // Forget drops what is known about a path's original, so GiveBack will leave it.
-func Forget(h *host.Host, name string) error { return Remove(h, keptPath(name)) }
+func Forget(h *host.Host, name string) error { return Remove(h, KeptPath(name)) }
 
 // Replaced returns the names in a directory for which KeptDir has an entry.
 func Replaced(h *host.Host, dir string) ([]string, error) {
@@ -145,16 +146,16 @@ func Ours(h *host.Host, name string) error { return note(h, name, nothing) }
 func Taken(h *host.Host, name string) error { return note(h, name, unknown) }
 
 func note(h *host.Host, name, what string) error {
-	if Exists(h, keptPath(name)) {
+	if Exists(h, KeptPath(name)) {
 		return nil
 	}
-	return ApplyLink(h, keptPath(name), what, nil)
+	return ApplyLink(h, KeptPath(name), what, nil)
 }
 
 // GiveBack restores a path's original, or removes the path if there was none. It leaves a non-empty directory, and a file whose
 // original is unknown.
 func GiveBack(h *host.Host, name string) error {
-	kept := keptPath(name)
+	kept := KeptPath(name)
 	was, err := Save(h, kept)
 	if err == nil && was.Link == unknown {
 		return Remove(h, kept)
@@ -178,7 +179,7 @@ func GiveBack(h *host.Host, name string) error {
 
 // Returns describes what GiveBack would do at a path, or returns "" for nothing.
 func Returns(h *host.Host, name string) string {
-	kept := keptPath(name)
+	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	switch {
 	case err != nil:
@@ -204,7 +205,7 @@ func Returns(h *host.Host, name string) string {
 
 // putBack restores a file's original and reports whether there was one.
 func putBack(h *host.Host, name string) (bool, error) {
-	kept := keptPath(name)
+	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil

@@ -36,7 +36,7 @@ func (s *Set) Check() (string, error) {
 		}
 		diffs = append(diffs, d)
 	}
-	if s.interrupted() {
+	if len(s.files) > 0 && s.interrupted() {
 		diffs = append(diffs, "the last change of "+s.files[0].Path+" is not in effect yet")
 	}
 	return textdiff.Join(diffs...), nil

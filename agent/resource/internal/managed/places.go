@@ -1,4 +1,4 @@
-// Package managed tells which paths a pool manages.
+// Package managed tells which paths a pool manages, and takes snapshots of them.
 package managed
 
 import (

@@ -6,4 +6,6 @@
 //
 // The files in reloadOn have a record of their own. Writing one makes a reload due even if it gets its recorded content back,
 // because somebody may have reloaded the unit in between.
+//
+// While a change is on [Trial], the unit's previous files are kept, so that it can have them back.
 package starts

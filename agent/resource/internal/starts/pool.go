@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -20,11 +21,16 @@ type Pool struct {
 	vitals   *vitals.Monitor
 	// ofTimers is how many of the services are the units of the pool's timers.
 	ofTimers int
+	// attempt identifies the state for [Trial.Attempt].
+	attempt func() string
 }
 
 // Of returns the services of a desired state.
 func Of(s *desired.State, h *host.Host) *Pool {
-	return &Pool{host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), ofTimers: 2 * len(s.Pool.GetTimers())}
+	return &Pool{
+		host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), ofTimers: 2 * len(s.Pool.GetTimers()),
+		attempt: sync.OnceValue(func() string { return attemptOf(s) }),
+	}
 }
 
 // Serves reports whether restarting the unit interrupts service. Timers and paths only start other units.

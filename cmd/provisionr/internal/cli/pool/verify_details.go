@@ -55,7 +55,7 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 
 // writeResults explains the results that are not proven. Failures like one that is already shown get a single line.
 func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
-	var unprovable []*provisionrv1.Proof
+	var unprovable, noted []*provisionrv1.Proof
 	for _, a := range m.Assumptions {
 		var failed []*provisionrv1.Proof
 		for _, machine := range m.Machines {
@@ -65,6 +65,10 @@ func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 					failed = append(failed, p)
 				case findings.Unprovable:
 					unprovable = append(unprovable, p)
+				case findings.Proven:
+					if p.GetRemedy() != "" {
+						noted = append(noted, p)
+					}
 				}
 			}
 		}
@@ -84,6 +88,10 @@ func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 			names = g.Title()
 		}
 		fmt.Fprintf(w, "n/a %s (%s)\n", g.Say(reason), names)
+	}
+	for _, g := range fold.Alike(noted, m.subject, reason, true) {
+		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("note: %s %s", g.Title(), g.Say(reason)), render.Colours(w)))
+		render.WriteDetail(w, "remedy", g.Items[0].GetRemedy())
 	}
 	gaps := m.Gaps()
 	for _, g := range fold.Alike(gaps, func(gap findings.Gap) string { return gap.Slot }, gapText, m.folded) {

@@ -1,0 +1,217 @@
+package service_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const webOverride = "/etc/systemd/system/web.service.d/60-provisionr.conf"
+
+// picky is a program that neither starts nor reloads with a typo in its files, or without /etc/site.
+type picky struct {
+	*hosttest.Units
+	r *rig
+}
+
+func (p picky) verdict() error {
+	if site := p.r.read("/etc/site"); site == "" || strings.Contains(site+p.r.read("/etc/port")+p.r.read(webOverride), "typo") {
+		return errors.New("the job failed")
+	}
+	return nil
+}
+
+func (p picky) Reload(ctx context.Context, name string) error {
+	return errors.Join(p.Units.Reload(ctx, name), p.verdict())
+}
+
+func (p picky) Restart(ctx context.Context, name string) error {
+	err := errors.Join(p.Units.Restart(ctx, name), p.verdict())
+	if err != nil {
+		p.r.crash()
+	}
+	return err
+}
+
+func (r *rig) crash() {
+	r.edit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Result, d.Exited = "failed", "failed", "exit-code", true })
+}
+
+func (r *rig) read(path string) string {
+	content, _ := r.host.ReadFile(path)
+	return string(content)
+}
+
+func servingPicky(t *testing.T) *rig {
+	r := serving(t)
+	r.host.Units, r.wait = picky{r.units, r}, false
+	return r
+}
+
+// rejects converges once, which must leave the first files in place and fail with a final refusal.
+func (r *rig) rejects(jobs string) {
+	r.t.Helper()
+	run := r.run(jobs)
+	if !run.Outcomes[len(run.Outcomes)-1].TakenBack() {
+		r.t.Errorf("the run says %v, want a change that was taken back", run.Err())
+	}
+	if got := r.read("/etc/site") + " " + r.read("/etc/port") + r.read(webOverride); got != "a 80" {
+		r.t.Errorf("the files have %q, want a 80", got)
+	}
+}
+
+func (r *rig) succeeds(jobs string) {
+	r.t.Helper()
+	if err := r.run(jobs).Err(); err != nil {
+		r.t.Error(err)
+	}
+}
+
+func TestRejectedChangeIsTakenBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*rig)
+		jobs   string
+	}{
+		"reload":  {func(r *rig) { r.files("/etc/site", "typo", "/etc/port", "80") }, "reload web, reload web"},
+		"restart": {func(r *rig) { r.files("/etc/site", "b", "/etc/port", "typo") }, "restart web, restart web"},
+		"unit":    {func(r *rig) { r.pool.Services[0].Override = new("typo") }, "restart web, restart web"},
+		"removal": {func(r *rig) { r.files("/etc/port", "80"); r.pool.Services[0].ReloadOn = nil }, "reload web, reload web"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := servingPicky(t)
+			c.change(r)
+			r.rejects(c.jobs)
+			r.rejects("")
+			r.crash()
+			r.rejects("start web")
+			r.retries++
+			r.rejects(c.jobs)
+			r.pool = serving(t).pool
+			r.succeeds("")
+		})
+	}
+}
+
+func TestRejectedLineIsTakenBackWithItsRecord(t *testing.T) {
+	r := newRig(t, &agentv1.Service{Name: "web.service", ReloadOn: []string{"/etc/site"}})
+	r.host.Units = picky{r.units, r}
+	hosttest.Write(t, r.host, "etc/site", "packaged\n")
+	for _, step := range [][2]string{{"first", "start web"}, {"typo", "reload web, reload web"}, {"second", "reload web"}} {
+		parts := &agentv1.Parts{Parts: []*agentv1.Part{{Line: step[0]}}}
+		r.pool.Files = []*agentv1.File{{Path: "/etc/site", Source: &agentv1.File_Parts{Parts: parts}}}
+		r.run(step[1])
+	}
+	if got := r.read("/etc/site"); got != "packaged\nsecond\n" {
+		t.Errorf("got %q, want only the newest line added", got)
+	}
+}
+
+func TestNoRestartIntoAFileThatAReloadRejected(t *testing.T) {
+	r := servingPicky(t)
+	r.files("/etc/site", "typo", "/etc/port", "80")
+	r.rejects("reload web, reload web")
+	r.files("/etc/site", "typo", "/etc/port", "81")
+	r.rejects("reload web, reload web")
+	r.files("/etc/site", "b", "/etc/port", "81")
+	r.succeeds("restart web")
+}
+
+func TestAcceptedFilesAreKeptAgainstDrift(t *testing.T) {
+	r := servingPicky(t)
+	r.files("/etc/site", "typo", "/etc/port", "80")
+	r.rejects("reload web, reload web")
+	hosttest.Write(t, r.host, "etc/site", "by hand")
+	r.rejects("reload web")
+}
+
+func TestNoFallBackPastACommand(t *testing.T) {
+	r := servingPicky(t)
+	r.pool.Commands = []*agentv1.Command{{Name: "migrate", Before: []string{"web.service"}}}
+	hosttest.Write(t, r.host, "var/lib/provisionr-agent/commands/migrate.ran", "1")
+	r.files("/etc/site", "a", "/etc/port", "typo")
+	if r.run("restart web"); r.read("/etc/port") != "typo" {
+		t.Error("the earlier file is back, although the data may have changed")
+	}
+}
+
+func TestOnlyAnEarlyCrashLoopIsBlamedOnTheFiles(t *testing.T) {
+	for ran, want := range map[time.Duration]string{time.Second: "80", 130 * time.Second: "81"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := servingPicky(t)
+			r.monitor = r.state().Monitor(&r.host)
+			r.files("/etc/site", "a", "/etc/port", "81")
+			r.succeeds("restart web")
+			time.Sleep(ran)
+			r.edit("web.service", func(d *host.Detail) { d.Restarts = 2 })
+			if err := r.resources()[3].Apply(t.Context()); r.read("/etc/port") != want {
+				t.Errorf("after %s: got %q, %v, want %s", ran, r.read("/etc/port"), err, want)
+			}
+		})
+	}
+}
+
+func TestEarlierFilesAreNotKeptForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := serving(t)
+		r.files("/etc/site", "b", "/etc/port", "80")
+		r.succeeds("reload web")
+		for _, want := range []bool{true, false} {
+			time.Sleep(time.Minute)
+			err := service.Prune(&r.host)
+			if kept := r.read("/var/lib/provisionr-agent/trials/web.service") != ""; err != nil || kept != want {
+				t.Errorf("kept: %v, %v, want %v", kept, err, want)
+			}
+		}
+	})
+}
+
+// denies fails every command.
+type denies struct{}
+
+func (denies) Run(context.Context, host.Command) (host.Result, error) {
+	return host.Result{Exit: 1, Stderr: []byte("bind() failed\n")}, nil
+}
+
+func TestReloadThatIsNotConfirmedIsTakenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := serving(t)
+		r.host.Commands, r.pool.Services[0].Confirm = denies{}, "ask"
+		r.files("/etc/site", "b", "/etc/port", "80")
+		r.rejects("reload web, reload web")
+		if err := r.run("").Err(); !strings.HasSuffix(err.Error(), "has not taken its new files: bind() failed") {
+			t.Errorf("got %v, want the command's words", err)
+		}
+	})
+}
+
+func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := serving(t)
+		r.commands.Answer("sh", "")
+		noted := func(run *converge.Run) bool {
+			round := &prove.Round{
+				Prover: &prove.Prover{Config: prove.Config{Host: &r.host}}, State: r.state(),
+				Run: func() (*converge.Run, error) { return run, nil },
+			}
+			return strings.Contains(service.Kind(nil).Proofs[0].Judge(t.Context(), round).Remedy, "`confirm`")
+		}
+		got := []bool{noted(r.run(""))}
+		r.files("/etc/site", "b", "/etc/port", "80")
+		got = append(got, noted(r.run("reload web")))
+		r.pool.Services[0].Confirm = "ask"
+		if got = append(got, noted(r.run("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
+			t.Errorf("noted after a start, a reload and a confirmed reload: %v", got)
+		}
+	})
+}
