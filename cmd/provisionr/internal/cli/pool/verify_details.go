@@ -169,5 +169,10 @@ func (m matrix) writeWarnings(w io.Writer) {
 }
 
 func (m matrix) writeTotals(w io.Writer) {
-	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), m.Totals(m.Machines...))
+	totals := m.Totals(m.Machines...)
+	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), totals)
+	// A machine that refuses a change proves what it had before. The last line must not read as a success then.
+	if totals.Hold() && !m.Holds() {
+		fmt.Fprintln(w, render.Red.Paint("the pool is not as its manifest says: see above", render.Colours(w)))
+	}
 }
