@@ -29,7 +29,7 @@ func printed() []string {
 	} {
 		lines = append(lines, "get "+kind+" -o wide", "get "+kind+" -o json")
 	}
-	for _, pool := range []string{"db", "halted", "undone", "canary"} {
+	for _, pool := range []string{"db", "halted", "undone", "canary", "app", "moved"} {
 		lines = append(lines, "rollout history "+pool+" -o json", "rollout status "+pool+" -o json")
 	}
 	return lines
@@ -63,6 +63,7 @@ func TestRecordFolders(t *testing.T) {
 	m.rollouts()
 	m.workflows()
 	m.revocation()
+	m.maintenance()
 
 	m.run("", "machine", "reboot", "web-1", "--reason", "a new kernel")
 	index := m.quiet()
@@ -76,8 +77,8 @@ func TestRecordFolders(t *testing.T) {
 		}
 		kept.Files = append(kept.Files, txtar.File{Name: "provisionr " + line, Data: out})
 	}
-	// Only the machines of the pool web have secrets.
-	agents, err := filepath.Glob(filepath.Join(machines, "*", "etc", "secrets"))
+	// The machine of the pool app has the most kinds of resources.
+	agents, err := filepath.Glob(filepath.Join(machines, "*", "etc", "app"))
 	if err != nil || len(agents) == 0 {
 		t.Fatalf("no agent: %v", err)
 	}
@@ -147,6 +148,29 @@ func (m *member) revocation() {
 	m.run("", "user", "issue-cert", "bob", "--out", dir)
 	m.run("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"))
 	m.run("", "token", "create", "db", "--user", "bob", "--pool", "db")
+}
+
+// maintenance begins a bake, moves a pool, grows a disk, rolls out a network's settings and takes a secret's value back. It leaves a
+// machine held and a schedule suspended.
+func (m *member) maintenance() {
+	m.Helper()
+	fourth := history(m.T, "fourth.yaml")
+	m.run("only for tests", "secret", "set", "app-password", "-")
+	m.run(fourth, "apply", "--yes", "-f", "-")
+	m.until("get events -o json", "ImageBaking") // Simulated machines never finish a bake.
+	fourth = strings.NewReplacer(
+		"provider: stage", "provider: west",
+		"sizeGib: 10", "sizeGib: 20",
+		"ntpServers: [10.79.0.1]", "ntpServers: [10.79.0.2]",
+	).Replace(fourth)
+	m.run(fourth, "apply", "--yes", "-f", "-")
+	m.until("get machines --gone -o wide", "moved-1 .* gone")
+	m.run("only for tests, too", "secret", "set", "app-password", "-")
+	m.run("", "rollout", "status", "app", "--wait")
+	m.run("", "rollout", "undo", "app", "--yes")
+	m.run("", "workflow", "run", "nightly")
+	m.run("", "workflow", "suspend", "nightly", "--reason", "the storage is being moved")
+	m.run("", "machine", "hold", "spread-1", "--for", "1m", "--reason", "checking the file system")
 }
 
 // quiet waits until nothing changes any more, and returns the last change.
