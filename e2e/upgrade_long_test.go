@@ -27,10 +27,16 @@ import (
 
 const upgradeSize = 3
 
-// TestUpgrade takes three servers and their machines from the previous release to this one. No step may disturb a machine,
+// TestUpgrade takes three servers and their machines from earlier releases to this one. No step may disturb a machine,
 // a run must outlast each, and changes must roll out after each.
 func TestUpgrade(t *testing.T) {
-	u := startPrevious(t)
+	for _, r := range version.Earlier[1:] { // The first release has neither turns nor workflows.
+		t.Run(r.Version, func(t *testing.T) { upgradeFrom(t, r) })
+	}
+}
+
+func upgradeFrom(t *testing.T, r version.Release) {
+	u := startPrevious(t, r)
 	u.install(binary(""))
 	for _, step := range []struct {
 		name string
@@ -63,9 +69,9 @@ type upgrade struct {
 	running map[string]string
 }
 
-// startPrevious starts a cluster of the previous release, with a ready pool.
-func startPrevious(t *testing.T) *upgrade {
-	previous := releasetest.Dir(t, binary(""), version.Earlier[len(version.Earlier)-1])
+// startPrevious starts a cluster of an earlier release, with a ready pool.
+func startPrevious(t *testing.T, r version.Release) *upgrade {
+	previous := releasetest.Dir(t, binary(""), r)
 	d := newDev(t)
 	u := &upgrade{servers: servers{dev: d}, previous: previous, programs: t.TempDir()}
 	u.install(previous)
@@ -80,6 +86,9 @@ func startPrevious(t *testing.T) *upgrade {
 	u.allVote()
 	sums := serveDownloads(t, u.subnet.Gateway())
 	u.pool = fmt.Sprintf(previousPool, u.subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize)
+	if r.Level >= 6 {
+		u.pool = withLevel6.Replace(u.pool)
+	}
 	d.setSecret("token", secretValue)
 	d.pv("apply", "--yes", "--timeout", "10m", "-f", d.manifest(u.pool))
 	d.proven("full")
@@ -143,14 +152,15 @@ func (u *upgrade) agentsAre(folder string) {
 	}
 }
 
-// footprint prints a line for each thing that a restart, a reboot or a repeated step would change: a name and its value.
-// It leaves out user-space WireGuard, which agents of the previous release restart whenever their server offers another build.
+// footprint prints a line for each thing that a restart, a reload, a reboot or a repeated step would change: a name and its value.
+// It leaves out user-space WireGuard, which agents of 0.2.0 restart whenever their server offers another build.
 const footprint = `
 for unit in $(systemctl list-units --plain --no-legend --state=running '*.service' | cut -d' ' -f1); do
 	case $unit in provisionr-agent.service|provisionr-wireguard@*|systemd-*|apt-*|user@*) continue;; esac
 	echo $unit $(systemctl show -p MainPID -p InvocationID $unit)
 done
-stat -c '%n %i %Y' /var/log/once /usr/local/bin/hello /opt/app/* /etc/full/template /etc/full/secret`
+stat -c '%n %i %Y' /var/log/once* /usr/local/bin/hello /opt/app/* /etc/full/template /etc/full/secret
+find /etc \( -path '/etc/reloaded/*' -o -name '*yearly*' \) -printf '%p %i %T@\n'`
 
 // observe returns the ID and the footprint of each machine.
 func (u *upgrade) observe() map[string]string {

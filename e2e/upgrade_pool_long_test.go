@@ -2,7 +2,9 @@
 
 package e2e
 
-// previousPool has all assumptions that the previous release knows, a packaged service and one that runs from an archive. Its verbs are
+import "strings"
+
+// previousPool has all assumptions that 0.2.0 knows, a packaged service and one that runs from an archive. Its verbs are
 // the gateway, the hashes of the repository's key, of a program and of an archive, and the size.
 const previousPool = `
 apiVersion: provisionr/v1
@@ -68,3 +70,21 @@ spec:
     egress:
       - {name: web, ports: ["80", "443", "8080", "8099"], to: [any]}
 `
+
+// withLevel6 adds to previousPool what 0.3.0 brought. Each reload and each run of the command leaves a trace in the [footprint]. The
+// directory that they follow also has a link and an absent path.
+var withLevel6 = strings.NewReplacer("  files:\n", `  certificates: [{path: /etc/reloaded/tls}]
+  commands: [{name: once, run: "echo >>/var/log/once-run", creates: /var/log/once-run, runOn: [/etc/reloaded/conf]}]
+  timers: [{name: yearly, schedule: "0 3 1 7 *", run: "true"}]
+  files:
+    - {path: /etc/reloaded/conf/main, content: "main\n"}
+    - {path: /etc/reloaded/conf/link, link: main}
+    - {path: /etc/reloaded/conf/none, absent: true}
+    - {path: /etc/reloaded/state, content: "new\n", ifMissing: true}
+    - {path: /etc/bash.bashrc, line: STAGE=lab}
+`, "  services:\n", `  services:
+    - name: reloaded
+      reloadOn: [/etc/reloaded/conf, /etc/reloaded/tls]
+      validate: test -s /etc/reloaded/conf/main
+      content: "[Service]\nExecStart=/bin/sleep infinity\nExecReload=/bin/touch /var/log/once-reloaded\n"
+`)

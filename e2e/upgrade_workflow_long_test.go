@@ -37,7 +37,7 @@ func (u *upgrade) aroundRun(step func()) {
 	}
 }
 
-// holdWithOldAgent runs a step that needs a hold on a machine whose agent knows none, and must therefore be upgraded first.
+// holdWithOldAgent runs a step that needs a hold on a machine with an old agent. One of 0.2.0 knows none, and is upgraded first.
 func (u *upgrade) holdWithOldAgent() {
 	u.pv("apply", "--yes", "-f", u.manifest(strings.NewReplacer("app-1", "full-3", "/opt/use", "/etc/full/link").Replace(coldCopy)))
 	if out := u.pv("workflow", "run", "cold-copy", "--follow"); strings.Contains(out, "warning") {
