@@ -86,15 +86,15 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 			return nil, err
 		}
 		resp.Change, resp.Version = planned.Changes[0], planned.Version
-		resp.Change.Warnings = append(resp.Change.Warnings, plan.LostSecrets(snapshot, to)...)
-		return resp, nil
+	} else {
+		applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
+		if err != nil {
+			return nil, err
+		}
+		resp.Change, resp.Version = applied.Changes[0], applied.Version
+		resp.Generation = resp.Change.GetGeneration()
 	}
-	applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
-	if err != nil {
-		return nil, err
-	}
-	resp.Change, resp.Version = applied.Changes[0], applied.Version
-	resp.Generation = resp.Change.GetGeneration()
+	resp.Change.Warnings = append(plan.NotUndone(snapshot, p, to), resp.Change.Warnings...)
 	return resp, nil
 }
 
@@ -112,7 +112,8 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 	}
 	switch {
 	case target == nil:
-		return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: no other specification was ever proven on all machines", generation, pool).
+		return nil, errs.New(errs.Conflict, "cannot undo generation %d of pool %s: every other stored spec was undone or never proven",
+			generation, pool).
 			WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
 	case !snapshot.Differs(snapshot.CurrentRevision(p), target):
 		return nil, nothingToUndo(pool, generation, target)

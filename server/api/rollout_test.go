@@ -237,6 +237,28 @@ func TestSteerRollout(t *testing.T) {
 	}
 }
 
+func TestSecondUndoIsNoRedo(t *testing.T) {
+	c, _ := rolling(t, false)
+	api, bad := provisionrv1.NewRolloutServiceClient(c.as(operator)), respecified("red", false)
+	bad.GetPool().Spec.Packages = []*provisionrv1.Package{{Name: "patch"}}
+	apply := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{bad}}
+	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), apply)
+	c.ok(err)
+	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	for _, dryRun := range []bool{true, false} {
+		undone, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", DryRun: dryRun})
+		c.ok(err)
+		if got := strings.Join(undone.GetChange().GetWarnings(), "\n"); !strings.Contains(got, "package patch stays installed") {
+			t.Errorf("dry run %v: got the warnings %q, want one of the package", dryRun, got)
+		}
+	}
+	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	again, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk"})
+	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "was undone") {
+		t.Errorf("got generation %d and %v, want a refusal", again.GetTo(), err)
+	}
+}
+
 func TestUndoRollout(t *testing.T) {
 	c, _ := rolling(t, false)
 	api, ctx := provisionrv1.NewRolloutServiceClient(c.as(operator)), t.Context()

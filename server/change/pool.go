@@ -58,7 +58,7 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
-		Undo:  spec.GetRollout().GetOnFailure() == "undo" && proven != nil && s.Differs(current, proven),
+		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
 		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
 		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}

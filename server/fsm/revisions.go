@@ -26,13 +26,21 @@ func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	oldest := len(all) - maxRevisions
 	if a.FeatureLevel() >= state.LevelBrakes {
 		a.forgetResizes(pool, maxRevisions)
-		kept[a.UndoTarget(pool).GetGeneration()] = true
+		kept[a.KeptForUndo(pool).GetGeneration()] = true
 		all = slices.Collect(a.Revisions(name))
 		oldest = oldestChange(all)
 	}
+	var unmarked uint64 // The newest proven generation that stays without an undo to say that it was taken back.
 	for _, r := range all[:oldest] {
-		if !kept[r.GetGeneration()] {
+		switch {
+		case r.GetUndo() != nil && r.GetUndo().GetTo() < unmarked && a.FeatureLevel() >= state.LevelUndone:
+			unmarked = r.GetUndo().GetTo()
+		case !kept[r.GetGeneration()]:
 			a.deleteRevision(r)
+			continue
+		}
+		if r.GetProven() && kept[r.GetGeneration()] {
+			unmarked = r.GetGeneration()
 		}
 	}
 }

@@ -54,7 +54,7 @@ func (a *applier) earlierValues(secret *provisionrv1.Secret) ([]*provisionrv1.Se
 	}
 	needed := map[uint64]bool{}
 	for pool := range a.Pools() {
-		needed[a.UndoTarget(pool).GetSecrets()[name]] = true
+		needed[a.KeptForUndo(pool).GetSecrets()[name]] = true
 		for generation := range a.generationsInUse(pool) {
 			needed[a.Revision(pool.GetMetadata().GetName(), generation).GetSecrets()[name]] = true
 		}

@@ -50,14 +50,3 @@ func keptSecrets(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []st
 	}
 	return notes
 }
-
-// LostSecrets tells of the values that a return to a revision cannot bring back.
-func LostSecrets(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []string) {
-	for _, name := range slices.Sorted(maps.Keys(r.GetSecrets())) {
-		if revision := r.GetSecrets()[name]; snapshot.SecretAt(name, revision) == nil {
-			notes = append(notes, fmt.Sprintf("generation %d had revision %d of secret %s, which is no longer kept: the pool gets the current value",
-				r.GetGeneration(), revision, name))
-		}
-	}
-	return notes
-}

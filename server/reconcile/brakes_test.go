@@ -33,6 +33,23 @@ func TestCorrectionGetsPastAPause(t *testing.T) {
 	})
 }
 
+func TestFailingUndoHalts(t *testing.T) {
+	c := reconciletest.Config{Crashes: map[int]time.Duration{3: time.Second}}
+	policy := rollout(&provisionrv1.RolloutPolicy{OnFailure: "undo"})
+	withPool(t, c, 3, policy, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
+		apply(3)
+		w.Until("it is undone", func(s *state.Snapshot) bool { return s.Revision("web", 3).GetProven() })
+		apply(2)
+		w.Until("the next is proven", func(s *state.Snapshot) bool { return s.Revision("web", 4).GetProven() })
+		back := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: w.Read().Revision("web", 2).GetSpec()}
+		undo := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(back)}, Undo: &provisionrv1.Undo{To: 2}}
+		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: undo}}); err != nil {
+			t.Fatal(err)
+		}
+		w.Until("the undo halts", func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetHalted() != "" })
+	})
+}
+
 func TestFailingSecretIsUndone(t *testing.T) {
 	edit := func(s *provisionrv1.PoolSpec) {
 		s.Rollout = &provisionrv1.RolloutPolicy{OnFailure: "undo"}

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -63,10 +64,11 @@ func (c caller) examine(ctx context.Context, a planner.Action) result {
 	return result{health: health}
 }
 
-// undo reverts a pool to its last proven spec, as [state.Reverted] defines.
+// undo reverts a pool to its [state.Snapshot.RollbackTarget], as [state.Reverted] defines.
 func (c caller) undo(ctx context.Context, a planner.Action) error {
 	s := c.Store.Read()
-	pool, proven := s.Pool(a.Pool), s.LastProven(a.Pool, a.Generation)
+	pool := s.Pool(a.Pool)
+	proven := s.RollbackTarget(pool)
 	if pool.GetMetadata().GetGeneration() != a.Generation || proven == nil {
 		return errs.New(errs.Conflict, "pool %s has changed meanwhile", a.Pool)
 	}
@@ -82,8 +84,11 @@ func (c caller) undo(ctx context.Context, a planner.Action) error {
 	if err != nil {
 		return err
 	}
+	message := "the pool was reverted to its last proven generation: " + why.GetReason()
+	for _, note := range plan.NotUndone(s, pool, proven) {
+		message += "; " + note
+	}
 	return c.propose(ctx, eventCommand(&provisionrv1.Event{
-		Reason: "RolloutUndone", Warning: true, Pool: a.Pool, Failure: why.GetFailure(),
-		Message: "the pool was reverted to its last proven generation: " + why.GetReason(),
+		Reason: "RolloutUndone", Warning: true, Pool: a.Pool, Failure: why.GetFailure(), Message: message,
 	}))
 }

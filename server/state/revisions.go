@@ -54,31 +54,6 @@ func (s *Snapshot) Unproven(pool string) map[uint64]bool {
 	return unproven
 }
 
-// UndoTarget returns the revision that an undo goes back to, or nil: the last proven one before the pool's current configuration. If
-// that configuration is itself a return to it, still under way, going back [Snapshot.Differs] in nothing.
-func (s *Snapshot) UndoTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
-	current := s.CurrentRevision(p)
-	proven, changedSince := false, false
-	for _, r := range slices.Backward(slices.Collect(s.Revisions(current.GetPool()))) {
-		differs := s.Differs(current, r)
-		changedSince = changedSince || differs
-		switch {
-		case !r.GetProven():
-		case !changedSince:
-			proven = true
-		case differs || !proven:
-			return r
-		}
-	}
-	return nil
-}
-
-// Differs reports whether going back from the current revision to an earlier one would change the pool.
-func (s *Snapshot) Differs(current, earlier *provisionrv1.Revision) bool {
-	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) || !proto.Equal(current.GetNetwork(), earlier.GetNetwork()) ||
-		!proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
-}
-
 // Wanted returns a machine's target generation: the settled one, or a newer one from an early wave. A nil machine stands for a new one.
 func Wanted(p *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	if p.GetRollout() == nil {

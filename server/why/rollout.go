@@ -108,6 +108,9 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			e.held = slot
 		}
 	}
+	if p.GetRollout().GetHalted() != "" && !present.GetProven() {
+		e.back = snapshot.RollbackTarget(p).GetGeneration()
+	}
 	e.explain()
 	if i := slices.IndexFunc(out.Machines, needsHelp); i >= 0 {
 		e.remedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
@@ -213,6 +216,8 @@ func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv
 type explainer struct {
 	*provisionrv1.RolloutStatus
 	pool *provisionrv1.Pool
+	// back is the generation to which a halted rollout can be rolled back, or 0.
+	back uint64
 	// broken is the machine that fails worst, or nil.
 	broken *provisionrv1.RolloutMachine
 	// held is a slot whose machine a person holds, or the zero Slot.
@@ -372,8 +377,8 @@ func (e *explainer) halted() {
 	if others != nil {
 		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
-	if e.Proven != 0 && e.Proven != e.Generation && e.GetUndo().GetTo() != e.Proven {
-		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.Proven), "provisionr rollout undo %s", e.Pool)
+	if e.back != 0 {
+		e.remedy(fmt.Sprintf("rolls back to generation %d, the last proven one", e.back), "provisionr rollout undo %s", e.Pool)
 	}
 	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
 	e.remedy("retries the same generation", "provisionr rollout resume %s", e.Pool)

@@ -72,11 +72,11 @@ func newRolloutUndo(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "undo POOL",
 		Short: "Roll a pool back to an earlier spec",
-		Long: `Roll a pool back to an earlier spec, by default the last one that was proven on all machines. The
-rollback is a new generation and keeps the pool's current size.
+		Long: `Roll a pool back to an earlier spec, by default the last one that was proven on all machines and not
+undone since. The rollback is a new generation and keeps the pool's current size.
 
-The command shows the plan and asks for confirmation. It does not edit your manifest: revert that
-too, or the next apply brings the change back.`,
+The command shows the plan, with what it cannot take back, and asks for confirmation. It does not edit
+your manifest: revert that too, or the next apply brings the change back.`,
 		Example: `  provisionr rollout undo web
   provisionr rollout undo web --to 7`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),

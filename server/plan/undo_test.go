@@ -1,0 +1,44 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestNotUndone(t *testing.T) {
+	const patch, newer = `packages {name: "patch"}`, `packages {name: "patch" version: "2"}`
+	const command = `commands {name: "c" run_on: "/in"} files {path: "/in" template: "{{ .Vars.v }}"}`
+	// Each history returns to its first generation.
+	for _, c := range []struct{ history, want string }{
+		{patch + "|" + newer, "not undone: package patch keeps its installed version"},
+		{patch + "|" + newer + "|" + patch, "package patch keeps its installed version"},
+		{`packages {name: "patch" version: "1"} |` + newer, ""},
+		{patch + `| packages {name: "patch" absent: true}`, "newest version"},
+		{"|" + patch, "package patch stays installed"},
+		{`| packages {name: "patch" absent: true}`, "package patch stays removed"},
+		{"|" + command, "what command c did"},
+		{command + "|" + command + `variables {key: "v"}`, "what command c did"},
+		{command + patch + "|" + command + patch + `files {path: "/other" content: ""}`, ""},
+		{`| timers {name: "t"}`, "what timer t did"},
+		{`| services {name: "cron" state: "stopped"}`, "service cron stays"},
+		{`| services {name: "own" content: ""}`, ""},
+		{`| services {name: "db" initialize {creates: "/data"}}`, "keeps its data in /data"},
+		{`| files {path: "/a" absent: true}`, "file /a stays deleted"},
+		{`| users {name: "ann" absent: true}`, "account ann stays deleted"},
+		{`| groups {name: "crew" absent: true}`, "group crew stays deleted"},
+		{`| os_policy {unattended_upgrades: "all"}`, "upgrades stay"},
+		{`| os_policy {selinux: "permissive"}`, "SELinux"},
+		{`| ttl {seconds: 60}`, "spec.ttl stays"},
+	} {
+		tx, pool := state.New().Begin(), &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}
+		for text := range strings.SplitSeq(c.history, "|") {
+			pool.Metadata.Generation++
+			pool.Spec = specOf(t, text)
+			tx.Put(&provisionrv1.Revision{Pool: "web", Generation: pool.Metadata.Generation, Spec: pool.Spec})
+		}
+		wantLine(t, c.history, NotUndone(&tx.Snapshot, pool, tx.Revision("web", 1)), c.want)
+	}
+}
