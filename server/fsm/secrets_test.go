@@ -139,7 +139,6 @@ func booted(id, boot string) *raftlogv1.Command {
 
 func TestRebootLastsUntilTheFirstProofs(t *testing.T) {
 	w := initialised(t)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelAgents}}})
 	w.must(put(pool("a", 1)))
 	w.serving("m-1", "a", 1)
 	w.must(booted("m-1", "b1"))
