@@ -159,6 +159,7 @@ func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Sta
 		if one.role != job && one.lies(one.role == wanted) {
 			s.Down = append(s.Down, one.name)
 		}
+		m.judgeRun(&s, one, now)
 		kind, until := one.condition(now)
 		if kind == fine && !until.IsZero() {
 			s.Shaky = true
@@ -211,19 +212,6 @@ func (m member) condition(now time.Time) (kind agentv1.FailureKind, until time.T
 		return crashedOnce, time.Time{}
 	}
 	return starting, time.Time{}
-}
-
-// jobCondition keeps a failure until a later run has succeeded, or has turned out to be a service that keeps running.
-func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
-	switch {
-	case m.streak == 0:
-		return fine, time.Time{}
-	case !m.runs():
-		return jobFailed, time.Time{}
-	case !m.Oneshot && now.Before(m.up.Add(longRun)):
-		return jobFailed, m.up.Add(longRun)
-	}
-	return fine, time.Time{}
 }
 
 // serves reports whether any member that does work of its own is up. A wrapper does none, unless it has no parts that should run.

@@ -38,6 +38,12 @@ func Parse(text, timezone string) (s Schedule, err error) {
 	return s, err
 }
 
+// In returns the schedule in another time zone.
+func (s Schedule) In(zone *time.Location) Schedule {
+	s.zone = zone
+	return s
+}
+
 // Newer reports whether 0.2.0 refuses a schedule that [Parse] accepts.
 func Newer(text string) bool {
 	if _, err := parseFields(text); err != nil {

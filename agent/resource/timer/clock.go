@@ -2,10 +2,6 @@ package timer
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -24,15 +20,9 @@ func clockFile(name string) string {
 // the machine knows its time zone. They cover the present decade and two more years, so that the file seldom changes.
 func (t *timer) clockChanges() (conffile.File, error) {
 	file := conffile.File{Path: clockFile(t.want.Name), Absent: true}
-	data, err := os.ReadFile(filepath.Join(t.host.Root, "/etc/localtime")) // A link, which the host's methods do not follow.
-	if errors.Is(err, fs.ErrNotExist) {
-		return file, nil
-	} else if err != nil {
+	zone, err := t.host.Zone()
+	if err != nil || zone == time.UTC {
 		return file, err
-	}
-	zone, err := time.LoadLocationFromTZData("", data)
-	if err != nil {
-		return file, nil // The machine runs on UTC then.
 	}
 	decade := time.Date(time.Now().Year()/10*10, time.January, 1, 0, 0, 0, 0, zone)
 	events, err := schedule.ClockChanges(t.want.Schedule, decade, decade.AddDate(12, 0, 0))

@@ -68,7 +68,7 @@ func (t *timer) Triggers() []converge.Trigger {
 
 // schedule notes the schedule to which the stamp of the last run belongs.
 func (t *timer) schedule() conffile.File {
-	return conffile.File{Path: job.Dir + "/" + t.want.Name + ".schedule", Content: []byte(t.want.Schedule + "\n")}
+	return conffile.File{Path: job.Name(t.want.Name).Schedule(), Content: []byte(t.want.Schedule + "\n")}
 }
 
 // files returns the timer's files. The schedule is first, so that their directory does not come to belong to the script's owner.
