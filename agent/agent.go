@@ -182,7 +182,7 @@ func New(c Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.reporter = newReporter(c.Version, a.outbox, a.identity.Skew)
+	a.reporter = newReporter(c.Version, func(r *agentv1.Report) { a.outbox.Put(masked(c.Host, r)) }, a.identity.Skew)
 	a.status = newStatusFile(c.Host, Status{Version: c.Version, Machine: a.identity.MachineID()}, func(err error) {
 		c.Logger.Warn("cannot write the status file", "error", err)
 	})
@@ -204,7 +204,8 @@ func New(c Config) (*Agent, error) {
 func (a *Agent) wire(boot string) (err error) {
 	c := a.config
 	a.link, err = link.New(link.Config{
-		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: c.Parts.Commands, Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest,
+		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: maskedJournal{c.Parts.Commands, c.Host},
+		Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest,
 		Dialer: c.Parts.Dialer, Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
 	})
 	if err != nil {

@@ -86,6 +86,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	if err != nil {
 		answer.Error = clip(err.Error())
 	}
+	answer = masked(a.config.Host, answer)
 	if next == nil {
 		return answer, nil
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSmallMovesOfADiskAddUpToAReport(t *testing.T) {
-	r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
+	r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 	r.status.DesiredHash = []byte("one")
 	var got []uint64
 	r.send = func(report *agentv1.Report) { got = append(got, report.Facts.Filesystems[0].AvailableBytes>>20) }

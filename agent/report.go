@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/facts"
-	"github.com/provisionr/provisionr/agent/link"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -44,8 +43,9 @@ type reporter struct {
 	factsPending bool
 }
 
-func newReporter(version string, outbox *link.Outbox, skew func() time.Duration) *reporter {
-	return &reporter{version: version, send: outbox.Put, skew: skew, status: &agentv1.Report{AgentVersion: version, ProvenHash: []byte{}}, proofs: make(map[string]*agentv1.Proof)}
+func newReporter(version string, send func(*agentv1.Report), skew func() time.Duration) *reporter {
+	status := &agentv1.Report{AgentVersion: version, ProvenHash: []byte{}}
+	return &reporter{version: version, send: send, skew: skew, status: status, proofs: make(map[string]*agentv1.Proof)}
 }
 
 // applying reports progress if a resource's Apply turns out to be slow.

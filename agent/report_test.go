@@ -21,7 +21,7 @@ func proof(machine string, state agentv1.ProofState) *agentv1.Proof {
 
 func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
-	r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
+	r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 	var got []*agentv1.Proof
 	r.send = func(report *agentv1.Report) { got = append(got, report.Proofs...) }
 	for _, step := range []struct {
@@ -56,7 +56,7 @@ func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 func TestStatusTellsWhatIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		skew := time.Duration(0)
-		r := newReporter("test", link.NewOutbox(), func() time.Duration { return skew })
+		r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return skew })
 		var messages []string
 		r.send = func(report *agentv1.Report) { messages = append(messages, report.Message) }
 		state := &desired.State{Hash: []byte("h"), PoolGeneration: 2}
@@ -79,7 +79,7 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 // A timer that fired just before the run ended must not have the last word.
 func TestSlowIsNotToldAfterTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
+		r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 		var last *agentv1.Report
 		r.send = func(report *agentv1.Report) { last = report }
 		r.applying("package/all")
@@ -105,7 +105,7 @@ func TestMessagesCanBeEncoded(t *testing.T) {
 
 // reports returns a reporter and the status that its outbox would send.
 func reports() (*reporter, *agentv1.Report) {
-	r, last := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 }), &agentv1.Report{}
+	r, last := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 }), &agentv1.Report{}
 	r.send = func(report *agentv1.Report) { proto.Reset(last); proto.Merge(last, report) }
 	return r, last
 }
@@ -141,7 +141,7 @@ func TestStartedServicesAreOfOneStateAndNoRepairs(t *testing.T) {
 }
 
 func TestANoticeIsReportedAtOnceAndEverAfter(t *testing.T) {
-	r := newReporter("test", link.NewOutbox(), func() time.Duration { return 0 })
+	r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 	var got []int64
 	r.send = func(report *agentv1.Report) { got = append(got, report.GetReclaim().GetAt()) }
 	r.reclaimed(&agentv1.Reclaim{At: 7})

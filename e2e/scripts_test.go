@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -18,5 +19,9 @@ func (d *dev) fullScripts(t *testing.T) {
 		if got := d.pv("exec", "full-1", "--", "sh", "-c", "{ "+c.command+"; } 2>/dev/null; true"); got != c.want {
 			t.Errorf("%s: %q, want %q", c.command, got, c.want)
 		}
+	}
+	d.pv("exec", "full-1", "--", "sh", "-c", "cat /var/lib/provisionr-agent/secrets/s-token.* | systemd-cat; journalctl --sync")
+	if got := d.pv("exec", "full-1", "--", "journalctl", "--grep=horse"); !strings.Contains(got, "[secret token]") {
+		t.Errorf("the journal is not masked:\n%s", got)
 	}
 }

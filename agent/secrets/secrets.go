@@ -13,12 +13,11 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Dir is where values are, below the host's root.
-const Dir = "/var/lib/provisionr-agent/secrets"
+const Dir = host.SecretsDir
 
 // Fetch asks a server for values; they come in the order of the references.
 type Fetch func(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte, error)
@@ -170,19 +169,6 @@ func (s *Store) Prune(d *desired.State) error {
 		}
 	}
 	return errors.Join(failed...)
-}
-
-// Masks returns the masks for all values that are stored on a host, including old revisions.
-func Masks(h *host.Host) mask.Set {
-	masks := mask.Set{}
-	entries, _ := os.ReadDir(path.Join(h.Root, Dir)) // A pool without secrets has no directory.
-	for _, e := range entries {
-		name, ok := strings.CutPrefix(strings.TrimSuffix(e.Name(), path.Ext(e.Name())), "s-")
-		if value, err := h.ReadFile(path.Join(Dir, e.Name())); ok && err == nil {
-			masks.Add(name, string(value))
-		}
-	}
-	return masks
 }
 
 // file returns the path of a value. The name is escaped so that it cannot leave the directory.

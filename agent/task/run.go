@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/secrets"
 	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -33,7 +32,7 @@ const (
 func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agentv1.TaskResult {
 	result := &agentv1.TaskResult{State: Ended, Started: timestamppb.Now(), Logged: true}
 	// A script may print a file that has one of the pool's secrets.
-	masks, own := secrets.Masks(s.host), mask.Set{}
+	masks, own := s.host.Masks(), mask.Set{}
 	for variable, name := range task.GetSecrets() {
 		own.Add(name, task.GetEnvironment()[variable])
 	}

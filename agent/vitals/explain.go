@@ -126,6 +126,8 @@ func (m *Monitor) journal(ctx context.Context, invocation string, options ...str
 		"--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,_PID",
 		"_SYSTEMD_INVOCATION_ID="+invocation, "+", "INVOCATION_ID="+invocation,
 	)})
+	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
+	masks := m.host.Masks()
 	for line := range bytes.Lines(r.Stdout) {
 		var e struct {
 			Message json.RawMessage `json:"MESSAGE"`
@@ -141,7 +143,7 @@ func (m *Monitor) journal(ctx context.Context, invocation string, options ...str
 		if json.Unmarshal(e.Message, &text) != nil && json.Unmarshal(e.Message, &raw) == nil {
 			text = strings.ToValidUTF8(colours.ReplaceAllString(string(raw), ""), "?")
 		}
-		for part := range strings.Lines(text) {
+		for part := range strings.Lines(masks.Replace(text)) {
 			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
 				entries = append(entries, entry{part, time.Duration(e.Micros) * time.Microsecond, e.PID != "1"})
 			}

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"maps"
 	"net/url"
@@ -42,12 +43,8 @@ func (s Set) Add(name, value string) {
 }
 
 func encodings(value string) []string {
-	var quoted strings.Builder
-	encoder := json.NewEncoder(&quoted)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(value) // Any string can be encoded.
 	all := []string{
-		strings.TrimSuffix(quoted.String()[1:], "\"\n"), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
+		inJSON(value), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
 		strings.ReplaceAll(value, "'", `'"'"'`), backslashed(value, "\"$`\\"), backslashed(value, " !\"$&'()*,;<>?[\\]^`{|}"),
 		base64.StdEncoding.EncodeToString([]byte(value)), base64.StdEncoding.EncodeToString([]byte(value + "\n")),
 	}
@@ -57,6 +54,30 @@ func encodings(value string) []string {
 		all = append(all, digits[(8*shift+5)/6:8*(shift+len(value))/6])
 	}
 	return all
+}
+
+func inJSON(text string) string {
+	var quoted strings.Builder
+	encoder := json.NewEncoder(&quoted)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(text) // Any string can be encoded.
+	return strings.TrimSuffix(quoted.String()[1:], "\"\n")
+}
+
+// ForJournal returns a set that also masks the JSON of journalctl, where a message with control characters is an array of bytes.
+func (s Set) ForJournal() Set {
+	all := maps.Clone(s)
+	for text, label := range s {
+		all[inJSON(text)] = label
+		for _, comma := range []string{",", ", "} { // It depends on the version of systemd.
+			all[inNumbers(text, comma)] = inNumbers(label, comma)
+		}
+	}
+	return all
+}
+
+func inNumbers(text, comma string) string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint([]byte(text)), "[]"), " ", comma)
 }
 
 // backslashed escapes characters as bash does between double quotes, or in printf %q.
@@ -86,6 +107,19 @@ func (s Set) Replace(text string) string {
 	return masked.String()
 }
 
+// ReplaceClipped is Replace for a text that may have been cut within a secret. It also drops the beginning of one before "...".
+func (s Set) ReplaceClipped(text string) string {
+	parts := strings.Split(s.Replace(text), "...")
+	for i, part := range parts[:len(parts)-1] {
+		w := s.Writer(io.Discard)
+		_, _ = io.WriteString(w, part)
+		if len(w.held) >= MinLength {
+			parts[i] = part[:len(part)-len(w.held)]
+		}
+	}
+	return strings.Join(parts, "...")
+}
+
 // Writer masks a stream, however it is split into writes. It holds back only an end that may be the beginning of a secret.
 type Writer struct {
 	to  io.Writer
@@ -97,13 +131,20 @@ type Writer struct {
 
 // Writer returns a writer that masks what the set has now. The caller closes it.
 func (s Set) Writer(to io.Writer) *Writer {
-	w := &Writer{to: to, set: maps.Clone(s)}
-	for _, text := range slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
+	w := &Writer{to: to, set: Set{}}
+	w.Include(s)
+	return w
+}
+
+// Include masks the texts of another set too from now on.
+func (w *Writer) Include(s Set) {
+	maps.Copy(w.set, s)
+	clear(w.byFirst[:])
+	for _, text := range slices.SortedFunc(maps.Keys(w.set), func(a, b string) int { return cmp.Compare(len(b), len(a)) }) {
 		if text != "" {
 			w.byFirst[text[0]] = append(w.byFirst[text[0]], []byte(text))
 		}
 	}
-	return w
 }
 
 // Write implements io.Writer.

@@ -54,7 +54,7 @@ func TestRefusedFilesAreNotWritten(t *testing.T) {
 	s := guarded(&agentv1.File{Path: conf, Source: &agentv1.File_Template{Template: `bad {{ secret "key" }}`}}, whole("/etc/other", "b"))
 	s.Secrets, s.Pool.Secrets = secrets{"key": "hush-hush"}, []*agentv1.SecretRef{{Name: "key"}}
 	_, err := run(t, h, s)
-	if r, ok := errors.AsType[*converge.Refusal](err); !ok || !strings.HasSuffix(r.Why.Cause, "unknown directive (secret)") {
+	if r, ok := errors.AsType[*converge.Refusal](err); !ok || !strings.HasSuffix(r.Why.Cause, "unknown directive [secret line]") {
 		t.Errorf("got %v, want a refusal with the program's line and without the secret", err)
 	}
 	first, _ := h.ReadFile(conf)

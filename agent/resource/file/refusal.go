@@ -3,23 +3,19 @@ package file
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/vitals"
+	"github.com/provisionr/provisionr/internal/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// minHidden is the length from which a piece of a secret is hidden. Shorter ones would match ordinary words.
-const minHidden = 4
-
 // refusal puts a command's refusal into its own words.
-func refusal(subject string, r host.Result, hide *strings.Replacer) error {
+func refusal(subject string, r host.Result, hide mask.Set) error {
 	output := strings.ToValidUTF8(hide.Replace(string(r.Stdout)+"\n"+string(r.Stderr)), "?")
 	var lines []string
 	for line := range strings.Lines(output) {
@@ -38,32 +34,22 @@ func refusal(subject string, r host.Result, hide *strings.Replacer) error {
 
 // hider returns what takes the pool's secrets out of a command's output. Parsers quote the line or the word at which they stop, so it
 // also hides each word of a secret, and each line of a file with secrets, where a template may have encoded one.
-func (g *gate) hider(ctx context.Context) (*strings.Replacer, error) {
-	var hidden, pieces []string
+func (g *gate) hider(ctx context.Context) (mask.Set, error) {
+	masks := mask.Set{}
+	for _, f := range g.files {
+		if f.want.Secret != "" {
+			masks.Add("line", string(f.want.Content))
+		}
+	}
 	for _, ref := range g.state.Pool.GetSecrets() {
 		value, _, err := g.contents.Secret(ctx, "the pool's files", ref.Name)
 		if err != nil {
 			return nil, err
 		}
-		hidden = append(hidden, strings.TrimSpace(string(value)), base64.StdEncoding.EncodeToString(value))
-		pieces = append(pieces, strings.FieldsFunc(string(value), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
+		words := strings.FieldsFunc(string(value), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+		masks.Add(ref.Name, strings.Join(words, "\n"))
+		masks.Add(ref.Name, string(value))
+		masks[strings.TrimSpace(string(value))] = "[secret " + ref.Name + "]" // However short it is.
 	}
-	for _, f := range g.files {
-		if f.want.Secret != "" {
-			pieces = append(pieces, strings.Split(string(f.want.Content), "\n")...)
-		}
-	}
-	for _, piece := range pieces {
-		if piece = strings.TrimSpace(piece); len(piece) >= minHidden {
-			hidden = append(hidden, piece)
-		}
-	}
-	slices.SortFunc(hidden, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
-	var pairs []string
-	for _, text := range hidden {
-		if text != "" {
-			pairs = append(pairs, text, "(secret)")
-		}
-	}
-	return strings.NewReplacer(pairs...), nil
+	return masks, nil
 }

@@ -1,0 +1,20 @@
+package vitals_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+)
+
+func TestRememberedFailureHasNoSecret(t *testing.T) {
+	test(t, app, func(m *machine) {
+		hosttest.Write(m.T, m.host, host.SecretsDir+"/s-key.1", "hush-hush")
+		m.commands.Answer("journalctl", `{"MESSAGE":"denied: hush-hush","_PID":"7"}`)
+		m.fail(app)
+		if f := m.after(time.Minute, step).Failure; f.Cause != "denied: [secret key]" || f.Evidence[0] != f.Cause {
+			m.Errorf("got %+v", *f)
+		}
+	})
+}
