@@ -67,6 +67,7 @@ func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) (
 		if z := o.GetZone(); z != nil {
 			zoneConsequences(snapshot, before.GetZone(), z, c)
 		}
+		c.Warnings = append(c.Warnings, selectionWarnings(after, o.GetWorkflow())...)
 		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
 		others.describe(c, turnover)
 	}

@@ -48,6 +48,9 @@ func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error
 	if !ok {
 		names, err = p.selectMachines(p.spec().GetMachines())
 	}
+	if err == nil && len(names) == 0 {
+		return nil, p.checkEmpty(p.spec().GetMachines())
+	}
 	for _, name := range names {
 		id := p.snapshot.MachineNamed(name).GetMetadata().GetName()
 		machines = append(machines, &provisionrv1.MachineRun{Id: id, Name: name, State: runstate.Pending, Attempt: 1})
@@ -76,7 +79,8 @@ func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, erro
 		machines = append(machines, m)
 	}
 	if pool != "" || role != "" || len(work.GetLabels()) > 0 {
-		machines = append(machines, membersOf(p.snapshot, pool, role, work.GetLabels())...)
+		pools, _ := p.snapshot.SelectPools(pool, role, work.GetLabels()) // See checkEmpty.
+		machines = append(machines, membersOf(p.snapshot, pools)...)
 	}
 	var names []string
 	seen := map[string]bool{}
@@ -92,15 +96,38 @@ func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, erro
 	return names, nil
 }
 
-// membersOf returns the machines that should be running in the matching pools. An empty name or role matches every pool.
-func membersOf(s *state.Snapshot, name, role string, labels map[string]string) []*provisionrv1.Machine {
-	var machines []*provisionrv1.Machine
-	for pool := range s.Pools() {
-		meta := pool.GetMetadata()
-		if name != "" && name != meta.GetName() || role != "" && !slices.Contains(pool.GetSpec().GetRoles(), role) || !hasLabels(meta, labels) {
-			continue
+// checkEmpty returns an error unless a step has no machines by its author's choice: its pools have size 0, or a list of names, a
+// state or a parameter leaves none.
+func (p *planner) checkEmpty(work *provisionrv1.MachineWork) error {
+	r := p.renderer(nil)
+	name, role, labels := r.text(work.GetPool()), r.text(work.GetRole()), work.GetLabels()
+	if name == "" && role == "" && len(labels) == 0 {
+		return nil
+	}
+	pools, err := p.snapshot.SelectPools(name, role, labels)
+	if name != work.GetPool() {
+		_, err = p.snapshot.SelectPools("", role, labels) // The step is meant for some of the pools that it may be given.
+	}
+	if err != nil || work.GetState() != "" {
+		return err
+	}
+	for _, pool := range pools {
+		switch meta := pool.GetMetadata(); {
+		case pool.GetSpec().GetSize() == 0:
+		case len(membersOf(p.snapshot, pools)) == 0:
+			return errs.New(errs.NotFound, "no machine of pool %s is running: see `provisionr describe pool %[1]s`", meta.GetName())
+		case meta.GetCreated().AsTime().After(p.run.GetMetadata().GetCreated().AsTime()):
+			return errs.New(errs.NotFound, "pool %s did not exist when the run selected its machines: name it under pool", meta.GetName())
 		}
-		for slot := range s.SlotsOf(meta.GetName()) {
+	}
+	return nil
+}
+
+// membersOf returns the machines that should be running in the pools.
+func membersOf(s *state.Snapshot, pools []*provisionrv1.Pool) []*provisionrv1.Machine {
+	var machines []*provisionrv1.Machine
+	for _, pool := range pools {
+		for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
 			switch m := s.Machine(slot.GetHolder()); m.GetStatus().GetPhase() {
 			case provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE:
 				machines = append(machines, m)
@@ -108,15 +135,6 @@ func membersOf(s *state.Snapshot, name, role string, labels map[string]string) [
 		}
 	}
 	return machines
-}
-
-func hasLabels(meta *provisionrv1.Metadata, labels map[string]string) bool {
-	for key, value := range labels {
-		if have, ok := meta.GetLabels()[key]; !ok || have != value {
-			return false
-		}
-	}
-	return true
 }
 
 // nameOf returns a name that resolves to m: its slot, or its id if the slot belongs to another machine.

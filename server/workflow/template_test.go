@@ -38,10 +38,3 @@ func TestValueThatLooksLikeAnOptionIsWarnedOf(t *testing.T) {
 		w.ran("web-1 a --version", "web-1 b -- --version", "web-1 c -f")
 	})
 }
-
-func TestStepWithoutMachinesIsWarnedOf(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		w.launch(onWeb(`steps: [{run: [a]}]`))
-		w.contains(fmt.Sprint(state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetWarnings()), "no machine did the work")
-	})
-}

@@ -54,11 +54,15 @@ func (p *planner) advanceMachines() {
 	case w.halted:
 		p.failStep(summarize(append(failed, unknown...)))
 	case len(pending) == 0:
+		result := runstate.Succeeded
 		if len(inState(p.step, runstate.Succeeded)) == 0 && !p.step.GetUndoes() {
 			p.warn("no machine did the work of this step")
+			if len(failed) == 0 { // Failures are within maxFailed here.
+				result = runstate.Skipped
+			}
 		}
 		p.setOutput(CombinedOutput(lastResults(inState(p.step, runstate.Succeeded))))
-		p.endStep(runstate.Succeeded, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
+		p.endStep(result, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
 	case !p.paused():
 		w.beginWave(pending)
 	}

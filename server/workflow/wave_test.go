@@ -122,6 +122,37 @@ func TestSelection(t *testing.T) {
 	})
 }
 
+func TestStepWithoutMachinesDoesNotSucceed(t *testing.T) {
+	for step, failure := range map[string]string{
+		"machines: {role: databse":                       "no pool has the role databse (did you mean database?)",
+		"machines: {labels: {tier: front}, state: ready": "no pool has the label tier=front",
+		"machines: {pool: web, role: database":           "no pool has the name web and the role database",
+		`machines: {pool: '{{ "web" }}', role: database`: "",
+		"machines: {role: database":                      "",
+		"machines: {pool: web, state: degraded":          "",
+		`if: "false", machines: {role: databse`:          "",
+	} {
+		inWorld(t, 1, func(w *world) {
+			w.Pool("db", 0, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"database"} })
+			w.launch("{name: a, " + step + ", steps: [{run: [x]}]}}")
+			if failure != "" {
+				w.reaches(runstate.Failed, failure)
+			} else {
+				w.contains(state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetState(), runstate.Skipped)
+			}
+		})
+	}
+}
+
+func TestStepFailsIfItsPoolComesTooLate(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.launch(`{name: rest, wait: {for: 2m}}`, `{name: a, machines: {role: store, steps: [{run: [x]}]}}`)
+		time.Sleep(time.Second)
+		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"store"} })
+		w.reaches(runstate.Failed, "pool db did not exist")
+	})
+}
+
 func TestStartIsRefused(t *testing.T) {
 	inWorld(t, 0, func(w *world) {
 		w.install("flow", `parameters: [{name: pool, default: web}, {name: count, type: number, default: "1"}, {name: mode, choices: [a], default: a}],

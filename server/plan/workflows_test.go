@@ -1,0 +1,20 @@
+package plan
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+func TestStepThatMatchesNoPoolIsWarnedOf(t *testing.T) {
+	empty := state.New().Read()
+	for role, want := range map[string]int{"databse": 1, "{{ .Params.role }}": 0} {
+		steps := []*provisionrv1.WorkflowStep{{Tell: "hello"}, {Machines: &provisionrv1.MachineWork{Role: role}}}
+		w := state.ObjectOf(&provisionrv1.Workflow{Spec: &provisionrv1.WorkflowSpec{Steps: steps}})
+		changes, err := Request{Before: empty, After: empty}.Applying(t.Context(), []*provisionrv1.Object{w})
+		if err != nil || len(changes[0].Warnings) != want {
+			t.Errorf("%s: got %v, %v, want %d warnings", role, changes, err, want)
+		}
+	}
+}
