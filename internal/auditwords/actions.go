@@ -18,13 +18,14 @@ const sitting = 5 * time.Minute
 const (
 	ok      = "ok"
 	started = "started"
+	failed  = "failed"
 )
 
 // Action is one thing that somebody did.
 type Action struct {
 	// Words is a sentence without its subject, such as "scaled pool web to 3". Commands are in backquotes.
 	Words string
-	// Outcome is ok, the kind of an error, or started if no end is recorded.
+	// Outcome is ok, failed, the kind of an error, or started if no end is recorded.
 	Outcome string
 	// Records are oldest first.
 	Records []*provisionrv1.AuditRecord
@@ -60,18 +61,28 @@ func calls(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	type call struct{ credential, remote, method, target string }
 	open := map[call][]*Action{}
 	for _, r := range records {
-		key := call{r.GetCredential(), r.GetRemote(), r.GetMethod(), r.GetTarget()}
+		_, target := cutFailed(r)
+		key := call{r.GetCredential(), r.GetRemote(), r.GetMethod(), target}
 		if streams := open[key]; len(streams) > 0 && r.GetOutcome() != started {
 			streams[0].Records, streams[0].Outcome, open[key] = append(streams[0].Records, r), r.GetOutcome(), streams[1:]
 			continue
 		}
-		a := &Action{Outcome: r.GetOutcome(), Records: []*provisionrv1.AuditRecord{r}, target: parseTarget(r.GetTarget())}
+		a := &Action{Outcome: r.GetOutcome(), Records: []*provisionrv1.AuditRecord{r}, target: parseTarget(target)}
 		if a.machines = []string{a.target.fields["machines"]}; a.Outcome == started {
 			open[key] = append(open[key], a)
 		}
 		actions = append(actions, a)
 	}
 	return actions
+}
+
+// cutFailed separates where a call failed from the rest of its target.
+func cutFailed(r *provisionrv1.AuditRecord) (where, target string) {
+	target, found := strings.CutPrefix(r.GetTarget(), "failed=")
+	if found {
+		where, target, _ = strings.Cut(target, " ")
+	}
+	return where, target
 }
 
 // joinCopies makes one action of the steps of each copy, whatever others did between them.
@@ -91,7 +102,10 @@ func joinCopies(calls []*Action) (actions []*Action) {
 		if first.Records = append(first.Records, a.Records...); step.Kind == "clean" {
 			delete(open, key)
 		} else {
-			first.target.step, first.target.fetched, first.Outcome = step, step.Kind == "read", a.Outcome
+			first.target.step, first.target.fetched = step, step.Kind == "read"
+			if first.Outcome != failed {
+				first.Outcome = a.Outcome
+			}
 		}
 	}
 	return actions
@@ -137,6 +151,11 @@ func (a *Action) describe() {
 	switch {
 	case a.target.fields["dry_run"] == "true":
 		a.Words = "asked what it would take to " + phrase
+	case a.Outcome == failed && (a.target.logs || a.target.step.Kind != ""):
+		a.Words = "tried to " + phrase
+	case a.Outcome == failed:
+		where, _ := cutFailed(a.Records[len(a.Records)-1])
+		a.Words = past(phrase) + ", which failed on " + spaced(where)
 	case a.Outcome == ok, a.Outcome == started, interrupted, first.GetMethod() == "":
 		a.Words = past(phrase)
 	default:

@@ -52,9 +52,10 @@ func TestWords(t *testing.T) {
 func TestAStreamIsOneAction(t *testing.T) {
 	const uptime, sleep = ` selector=web-1 command=["uptime"]`, ` selector=web-1 command=["sleep" "9"]`
 	got := told("Exec started"+sleep, "Exec started"+uptime, "Exec ok"+uptime, "Exec canceled"+sleep, "Exec started"+uptime,
-		"Exec started"+sleep, "Exec not_found"+sleep)
+		"Exec started"+sleep, "Exec not_found"+sleep, "Exec started"+sleep, "Exec failed failed=web-1"+sleep)
 	want := []string{
 		"ran `sleep 9` on web-1: canceled", "ran `uptime` on web-1: ok", "ran `uptime` on web-1: started", "tried to run `sleep 9` on web-1: not_found",
+		"ran `sleep 9` on web-1, which failed on web-1: failed",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
@@ -60,8 +61,8 @@ func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error
 	d.config.Audit(r)
 }
 
-// auditResult logs and records a call that was allowed and has ended.
-func (d *Door) auditResult(ctx context.Context, method string, req, resp any, err error) {
+// auditResult logs and records a call that was allowed and has ended. For failed, see [failuresIn].
+func (d *Door) auditResult(ctx context.Context, method string, req, resp any, failed []string, err error) {
 	if !d.Audited(method) {
 		return
 	}
@@ -70,6 +71,9 @@ func (d *Door) auditResult(ctx context.Context, method string, req, resp any, er
 		outcome = string(errs.Canceled)
 	} else if err != nil {
 		outcome = string(errs.KindOf(errs.FromRPC(err)))
+	} else if len(failed) > 0 {
+		outcome = "failed"
+		target = slices.Insert(target, 0, "failed="+text.Clip(fold.Names(failed), maxTarget/8))
 	} else if credential := issuedBy(resp); credential != "" {
 		target = append(target, "issued="+credential)
 	}

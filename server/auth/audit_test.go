@@ -37,7 +37,7 @@ func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
 	var got *provisionrv1.AuditRecord
 	d.config.State, d.config.Audit = func() Records { return oneMachine{r} }, func(r *provisionrv1.AuditRecord) { got = r }
 	req := &provisionrv1.RebootMachineRequest{Name: "m-7"}
-	d.auditResult(t.Context(), provisionrv1.MachineService_RebootMachine_FullMethodName, req, nil, context.Canceled)
+	d.auditResult(t.Context(), provisionrv1.MachineService_RebootMachine_FullMethodName, req, nil, nil, context.Canceled)
 	if got.GetTarget() != "machine=web-1 name=m-7" || got.GetOutcome() != "canceled" {
 		t.Errorf("got %v", got)
 	}

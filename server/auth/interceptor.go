@@ -25,7 +25,7 @@ func (d *Door) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, h
 	if _, longPoll := req.(interface{ GetWait() *durationpb.Duration }); longPoll && err == nil {
 		err = d.stillAllowed(session, info.FullMethod)
 	}
-	d.auditResult(ctx, info.FullMethod, req, resp, err)
+	d.auditResult(ctx, info.FullMethod, req, resp, failuresIn(req, resp), err)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (d *Door) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo
 		err = lost
 	}
 	if !g.refused {
-		d.auditResult(ss.Context(), info.FullMethod, g.request, nil, err)
+		d.auditResult(ss.Context(), info.FullMethod, g.request, nil, g.failed, err)
 	}
 	return err
 }
@@ -91,6 +91,8 @@ type guarded struct {
 	// request is the first message that the caller sent, and refused says that it was denied.
 	request any
 	refused bool
+	// failed has the failures among the responses, at most one for each machine.
+	failed []string
 
 	mu      sync.Mutex
 	checked time.Time
@@ -126,6 +128,7 @@ func (g *guarded) SendMsg(m any) error {
 	if g.session.needsFilter(g.method) && !g.session.seesRow(m) {
 		return nil
 	}
+	g.failed = append(g.failed, failuresIn(g.request, m)...)
 	return g.ServerStream.SendMsg(m)
 }
 

@@ -2,6 +2,8 @@ package auth
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,6 +67,37 @@ func TestMay(t *testing.T) {
 	} {
 		if d.May(s, test.method, test.pool) != test.want || d.May(nil, test.method, test.pool) {
 			t.Errorf("%+v", test)
+		}
+	}
+}
+
+func (fakeStream) RecvMsg(any) error { return nil }
+
+func TestTrailTellsWhatBecameOfACommand(t *testing.T) {
+	d, r, _ := newDoor(t)
+	r.user("ann", provisionrv1.Role_ROLE_ADMIN)
+	session, _ := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	var got string
+	d.config.Audit = func(r *provisionrv1.AuditRecord) { got = r.Outcome + " " + r.Target }
+	exit := func(code int32) *provisionrv1.ExecResponse {
+		return &provisionrv1.ExecResponse{Machine: "web-1", Event: &provisionrv1.ExecResponse_Exit{Exit: code}}
+	}
+	for _, test := range []struct {
+		command string
+		end     *provisionrv1.ExecResponse
+		want    string
+	}{
+		{"true", exit(0), "ok command="},
+		{"false", exit(1), "failed failed=web-1 command="},
+		{"true", &provisionrv1.ExecResponse{Machine: "web-2", Event: &provisionrv1.ExecResponse_Error{Error: "gone"}}, "failed failed=web-2"},
+		{"journalctl --grep=rare", exit(1), "ok command="},
+	} {
+		info := &grpc.StreamServerInfo{FullMethod: provisionrv1.MachineService_Exec_FullMethodName}
+		err := d.Stream(nil, fakeStream{ctx: NewContext(t.Context(), session)}, info, func(_ any, ss grpc.ServerStream) error {
+			return errors.Join(ss.RecvMsg(&provisionrv1.ExecRequest{Command: strings.Fields(test.command)}), ss.SendMsg(test.end))
+		})
+		if err != nil || !strings.HasPrefix(got, test.want) {
+			t.Errorf("%s: got %q, %v, want %q", test.command, got, err, test.want)
 		}
 	}
 }
