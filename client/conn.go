@@ -47,6 +47,7 @@ type Conn struct {
 	// avoid a server that accepts connections but cannot serve. Channels connect when first used.
 	channels []*grpc.ClientConn
 	current  atomic.Int32
+	calls    atomic.Int32
 }
 
 func newConn(config Config) (*Conn, error) {
@@ -138,6 +139,8 @@ func (b bearer) RequireTransportSecurity() bool { return true }
 
 // Invoke makes a call, and repeats it on other servers while they are unavailable.
 func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
+	c.calls.Add(1)
+	defer c.calls.Add(-1)
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
 	}
@@ -168,8 +171,13 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	if channel.GetState() != connectivity.Ready {
 		channel = c.channels[0]
 	}
-	return channel.NewStream(ctx, desc, method, options...)
+	c.calls.Add(1)
+	ended := grpc.OnFinish(func(error) { c.calls.Add(-1) })
+	return channel.NewStream(ctx, desc, method, append(slices.Clip(options), ended)...)
 }
+
+// Busy reports whether a call or a stream is in progress.
+func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
 
 // failOver leaves a channel that failed, unless another call already has, and pauses before the next attempt.
 func (c *Conn) failOver(ctx context.Context, from int32, failures int) error {

@@ -3,6 +3,7 @@ package host
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -170,6 +171,23 @@ func (s *site) intact(what string, flags ...string) {
 	s.run("", append(flags, "user", "issue-cert", "ann", "--out", s.TempDir())...)
 }
 
+// waits runs a command until it says something on standard error.
+func (s *site) waits(text string, args ...string) {
+	s.Helper()
+	cmd := s.command(args...)
+	stderr, err := cmd.StderrPipe()
+	if err = errors.Join(err, cmd.Start()); err != nil {
+		s.Fatal(err)
+	}
+	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	for lines := bufio.NewScanner(stderr); lines.Scan(); {
+		if strings.Contains(lines.Text(), text) {
+			return
+		}
+	}
+	s.Errorf("provisionr %s ended and did not say %q", strings.Join(args, " "), text)
+}
+
 // TestMajorityIsGone kills all servers, of which one is left. Its cluster goes on, takes new servers, and sends away one that comes back.
 func TestMajorityIsGone(t *testing.T) {
 	s := newSite(t)
@@ -178,6 +196,7 @@ func TestMajorityIsGone(t *testing.T) {
 	}
 	s.run(someone, "apply", "--yes", "-f", "-")
 	s.kill("s1", "s3")
+	s.waits("waiting for a leader", "--server", s.api("s2"), "cluster", "join-token")
 	keeps := func(of, running string) {
 		t.Helper()
 		out, err := s.command("server", "recover", "--yes", "--data", s.data(of)).CombinedOutput()

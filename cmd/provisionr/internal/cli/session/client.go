@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +47,13 @@ func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) erro
 		}
 		o.running = c
 		defer func() { o.running = nil }()
-		if err = f(cmd.Context(), c, args); err == nil && len(o.Servers) == 0 {
+		watching, stop := context.WithCancel(cmd.Context())
+		var watcher sync.WaitGroup
+		watcher.Go(func() { c.explainWaits(watching, o.Streams.Err) })
+		err = f(cmd.Context(), c, args)
+		stop()
+		watcher.Wait()
+		if err == nil && len(o.Servers) == 0 {
 			c.refreshServers(cmd.Context())
 		}
 		c.warnOfExpiry(o.Streams.Err)
