@@ -324,6 +324,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		}
 		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
+			r.takeBaselines(p)
 			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, began: func(i int) { r.began(p, i) }}
 			w.held, w.exempt = next.held && !p.audit, r.config.Exempt
 			run, checked := w.run(ctx, p, next.picked)

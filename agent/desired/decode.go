@@ -2,6 +2,7 @@ package desired
 
 import (
 	"crypto/sha256"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -114,10 +115,21 @@ func (dec Decoder) decodeSettings(s *State) error {
 		}
 	}
 	s.VPN = vpn.Nodes
+	joinWatched(s.Pool)
 	v := &Validator{seen: map[[2]string]bool{}}
 	validateCommon(s, v)
 	dec.Validate(s, v)
 	return v.err
+}
+
+// joinWatched completes each service's restartOn and reloadOn with the paths that servers keep from older agents.
+func joinWatched(pool *agentv1.PoolComponent) {
+	for _, u := range pool.Services {
+		u.RestartOn = append(u.RestartOn, u.AlsoRestartOn...)
+		restarts := func(path string) bool { return slices.Contains(u.AlsoRestartOn, path) }
+		u.AlsoReloadOn = slices.DeleteFunc(u.AlsoReloadOn, restarts)
+		u.ReloadOn = append(slices.DeleteFunc(u.ReloadOn, restarts), u.AlsoReloadOn...)
+	}
 }
 
 func (dec Decoder) read(ref *agentv1.ComponentRef, into proto.Message) error {

@@ -14,7 +14,7 @@ import (
 
 func checkCommands(d *document, spec *provisionrv1.PoolSpec) {
 	d.unique("spec.commands", len(spec.Commands), func(i int) (string, string) { return "name", spec.Commands[i].Name })
-	inputs := restartSources(spec)
+	inputs := WatchableOf(spec)
 	for i, c := range spec.Commands {
 		p := at("spec.commands", i)
 		checkShebang(d, join(p, "run"), c.Run)

@@ -81,7 +81,7 @@ func poolComponent(p *provisionrv1.Pool, in networks, poolsOf func(role string) 
 			Sudo: u.GetSudo(), System: u.GetSystem(), ExclusiveKeys: u.ExclusiveKeys,
 		})
 	}
-	watched := watchable(spec)
+	watched := watchedIn(spec)
 	for _, s := range spec.GetServices() {
 		c.Services = append(c.Services, serviceOf(s, watched))
 	}
@@ -185,12 +185,12 @@ func modeOf(text string, standard uint32) (uint32, error) {
 	return uint32(mode), nil
 }
 
-func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Service {
+func serviceOf(s *provisionrv1.Service, watched watchable) *agentv1.Service {
 	c := &agentv1.Service{
-		Name: s.GetName(), Running: s.GetState() != "stopped" && !s.GetMasked(), RestartOn: restartFiles(s.GetRestartOn(), files), Content: s.Content, Override: s.Override,
+		Name: s.GetName(), Running: s.GetState() != "stopped" && !s.GetMasked(), Content: s.Content, Override: s.Override,
 		Masked: s.GetMasked(), Render: s.GetRender(),
 	}
-	c.ReloadOn = reloadFiles(s.GetReloadOn(), c.RestartOn, files)
+	watched.addTo(c, s)
 	if !slices.ContainsFunc(unitSuffixes, func(suffix string) bool { return strings.HasSuffix(c.Name, suffix) }) {
 		c.Name += ".service"
 	}
@@ -201,28 +201,4 @@ func serviceOf(s *provisionrv1.Service, files []*provisionrv1.File) *agentv1.Ser
 		c.Enabled = s.GetEnabled() && !s.GetMasked()
 	}
 	return c
-}
-
-// restartFiles expands each directory in restartOn to the pool's files within it.
-func restartFiles(paths []string, files []*provisionrv1.File) []string {
-	var out []string
-	add := func(name string) {
-		if !slices.Contains(out, name) {
-			out = append(out, name)
-		}
-	}
-	for _, name := range paths {
-		found := false
-		for _, f := range files {
-			followed := spec.IsPart(f) || !f.GetAbsent() && !f.GetDirectory() && f.GetLink() == "" && !f.GetIfMissing()
-			if followed && strings.HasPrefix(f.GetPath(), strings.TrimSuffix(name, "/")+"/") {
-				add(f.GetPath())
-				found = true
-			}
-		}
-		if !found {
-			add(name)
-		}
-	}
-	return out
 }

@@ -1,6 +1,7 @@
 package desired
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -14,8 +15,34 @@ func TestWatchedPathsAreExpanded(t *testing.T) {
 		},
 		Certificates: []*provisionrv1.ServiceCertificate{{Path: "/tls"}},
 	}
-	got := serviceOf(&provisionrv1.Service{RestartOn: []string{"/etc/web/port", "/tls/ca.pem"}, ReloadOn: []string{"/etc/web", "/tls"}}, watchable(pool))
+	got := serviceOf(&provisionrv1.Service{RestartOn: []string{"/etc/web/port", "/tls/ca.pem"}, ReloadOn: []string{"/etc/web", "/tls"}}, watchedIn(pool))
 	if want := []string{"/etc/web/on", "/etc/web/off", "/tls/key.pem", "/tls/cert.pem", "/tls/combined.pem"}; !slices.Equal(got.ReloadOn, want) {
 		t.Errorf("got %q, want %q", got.ReloadOn, want)
+	}
+}
+
+func TestAllListsCoverTheSameAndOlderAgentsSeeNothingNew(t *testing.T) {
+	on := []string{"/web"}
+	c, err := poolComponent(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{
+		Files: []*provisionrv1.File{
+			{Path: "/web/port"}, {Path: "/web/on", Link: "../site"}, {Path: "/web/off", Absent: true}, {Path: "/web/loop", Link: "."},
+			{Path: "/site"}, {Path: "/web/own", IfMissing: true}, {Path: "/web0"},
+		},
+		Downloads: []*provisionrv1.Download{{Path: "/web/jar"}},
+		Services:  []*provisionrv1.Service{{RestartOn: on}, {ReloadOn: on}},
+		Commands:  []*provisionrv1.Command{{RunOn: on}},
+	}}, networks{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const split = "[/web/port] [/site /web/jar /web/loop /web/off /web/on]"
+	for _, list := range [][2]string{
+		{fmt.Sprint(c.Services[0].RestartOn, c.Services[0].AlsoRestartOn), split},
+		{fmt.Sprint(c.Commands[0].RunOn, c.Commands[0].AlsoRunOn), split},
+		{fmt.Sprint(c.Services[1].ReloadOn, c.Services[1].AlsoReloadOn), "[/web/port /web/on /web/off /web/loop] [/site /web/jar]"},
+	} {
+		if list[0] != list[1] {
+			t.Errorf("got %s, want %s", list[0], list[1])
+		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 const defaultCommandTimeout = 10 * time.Minute
 
-func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched []*provisionrv1.File) {
+func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched watchable) {
 	units := func(names []string) (units []string) {
 		for _, name := range names {
 			units = append(units, spec.UnitName(name))
@@ -27,9 +27,10 @@ func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched 
 		return units
 	}
 	for _, v := range pool.GetCommands() {
+		runOn, also := watched.expand(v.RunOn, watched.contents)
 		c.Commands = append(c.Commands, &agentv1.Command{
 			Name: v.Name, Run: v.Run, Creates: v.Creates, Test: v.Test, Render: v.Render,
-			Reruns: len(v.RunOn) > 0, RunOn: restartFiles(v.RunOn, watched),
+			Reruns: len(v.RunOn) > 0, RunOn: runOn, AlsoRunOn: also,
 			User: v.User, Directory: v.Directory, Environment: v.Environment,
 			After: units(v.After), Before: units(v.Before), FirstOnly: v.OncePer == "pool",
 			Timeout: durationpb.New(cmp.Or(v.Timeout.AsDuration(), defaultCommandTimeout)),

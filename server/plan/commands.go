@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -44,21 +46,25 @@ func restarts(c *provisionrv1.Command) string {
 	return " and then starts or restarts " + strings.Join(c.Before, ", ")
 }
 
-// inputs returns the entries of the files and downloads in a command's runOn, without their attributes.
-func inputs(spec *provisionrv1.PoolSpec, c *provisionrv1.Command) (entries []proto.Message) {
-	named := func(path string) bool {
-		return slices.ContainsFunc(c.GetRunOn(), func(on string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(on, "/")+"/") })
-	}
-	for _, f := range spec.GetFiles() {
+// inputs returns the entries that a command's runOn covers, without their attributes.
+func inputs(pool *provisionrv1.PoolSpec, c *provisionrv1.Command) (entries []proto.Message) {
+	covered := spec.WatchableOf(pool).Covered(c.GetRunOn())
+	named := func(path string) bool { return slices.Contains(covered, path) }
+	for _, f := range pool.GetFiles() {
 		if named(f.Path) {
 			f = proto.CloneOf(f)
 			f.Mode, f.Owner, f.Group, f.Validate = "", "", "", ""
 			entries = append(entries, f)
 		}
 	}
-	for _, d := range spec.GetDownloads() {
+	for _, d := range pool.GetDownloads() {
 		if named(d.Path) {
 			entries = append(entries, &provisionrv1.Download{Path: d.Path, Sha256: d.Sha256, Sha512: d.Sha512})
+		}
+	}
+	for _, cert := range pool.GetCertificates() {
+		if slices.ContainsFunc(pki.ServiceFiles(cert.Path), named) {
+			entries = append(entries, &provisionrv1.ServiceCertificate{Path: cert.Path, Lifetime: cert.Lifetime})
 		}
 	}
 	return entries

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	"github.com/provisionr/provisionr/internal/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -97,7 +98,7 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 func poolSource(name string) firewall.Source { return firewall.Source{Kind: firewall.Pool, Name: name} }
 
 // sequel names the services that restart or reload when a template yields another text, as the end of a sentence.
-func sequel(spec *provisionrv1.PoolSpec, site sites.Site) (end string) {
+func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string) {
 	field := site.Path[strings.LastIndexByte(site.Path, '.')+1:]
 	switch {
 	case site.Kind == "service" && (field == "content" || field == "override"):
@@ -105,15 +106,13 @@ func sequel(spec *provisionrv1.PoolSpec, site sites.Site) (end string) {
 	case site.Kind != "file" || field == "validate":
 		return ""
 	}
-	covers := func(on string) bool {
-		return on == site.Name || strings.HasPrefix(site.Name, strings.TrimSuffix(on, "/")+"/")
-	}
+	watchable := spec.WatchableOf(pool)
 	var restarted, reloaded []string
-	for _, s := range spec.GetServices() {
+	for _, s := range pool.GetServices() {
 		switch {
-		case slices.ContainsFunc(s.GetRestartOn(), covers):
+		case slices.Contains(watchable.Covered(s.GetRestartOn()), site.Name):
 			restarted = append(restarted, s.GetName())
-		case slices.ContainsFunc(s.GetReloadOn(), covers):
+		case slices.Contains(watchable.Covered(s.GetReloadOn()), site.Name):
 			reloaded = append(reloaded, s.GetName())
 		}
 	}

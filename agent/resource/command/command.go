@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +23,7 @@ import (
 
 const (
 	// stateDir has these files for each command: NAME.note, which says how far it got; NAME.log, the output of its last run; NAME.scope,
-	// the unit of a run in progress; and NAME.ran, which changes after each success and so restarts services.
+	// the unit of a run in progress; NAME.ran, which changes after each success and so restarts services; and NAME.paths.
 	stateDir = conffile.StateDir + "/commands/"
 	// completed begins the note of a command that has succeeded. The hash of its inputs follows.
 	completed = "completed "
@@ -88,9 +90,9 @@ func (c *command) Check(ctx context.Context) (diff converge.Diff, err error) {
 
 // Foresee implements converge.Dependent.
 func (c *command) Foresee(differs func(resource string) bool) converge.Diff {
-	for _, path := range c.want.RunOn {
-		if differs("file/"+path) || differs("download/"+path) {
-			c.found.step, c.found.why = run, "the script runs if the content of "+path+" changes"
+	for _, file := range slices.Concat(c.want.RunOn, c.want.AlsoRunOn) {
+		if differs("file/"+file) || differs("download/"+file) || differs("certificate/"+path.Dir(file)) {
+			c.found.step, c.found.why = run, "the script runs if the content of "+file+" changes"
 			break
 		}
 	}
@@ -120,7 +122,7 @@ func (c *command) look(ctx context.Context) (finding, error) {
 	if err != nil {
 		return finding{}, err
 	}
-	doubt := c.doubt(holds, note == completed+j.inputs)
+	doubt := c.doubt(holds, j.done(note))
 	next, why := c.decide(j, holds, note)
 	if next == run && (down != "" || !holds && c.want.Test != "" && (shaky || doubt)) {
 		next = wait
@@ -142,7 +144,7 @@ func (c *command) decide(j *job, holds bool, note string) (step, string) {
 		return run, lack + ", so the script runs"
 	case note == once.Misplaced+j.attempt:
 		return record, "its guard holds now"
-	case c.want.Reruns && note != completed+j.inputs:
+	case c.want.Reruns && !j.done(note):
 		return run, "its inputs are new, so the script runs"
 	case unfinished && c.want.Test != "", strings.HasPrefix(note, once.Misplaced):
 		return record, "its guard holds now"
@@ -227,6 +229,9 @@ func (c *command) Apply(ctx context.Context) error {
 	}
 	// In this order, a crash cannot lose the restart of a service.
 	if err := c.file(".ran").Write(rand.Text() + "\n"); err != nil {
+		return err
+	}
+	if err := c.savePaths(f.paths); err != nil {
 		return err
 	}
 	return note.Write(completed + f.inputs)

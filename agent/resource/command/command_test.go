@@ -196,3 +196,24 @@ func TestACheckForeseesTheRunThatAFileCauses(t *testing.T) {
 		t.Errorf("a check gives %+v, %v, want an interruption", run, err)
 	}
 }
+
+func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
+	m := newMachine(t)
+	c := &agentv1.Command{Run: "printf x >>runs", Test: "true", Reruns: true}
+	hosttest.Write(t, m.Host, "/jar", "1")
+	m.want(c, "", "x")
+	c.AlsoRunOn = []string{"/jar"}
+	if err := m.resource(c).(converge.Baselined).Baseline(); err != nil {
+		t.Fatal(err)
+	}
+	m.want(c, "", "x")
+	hosttest.Write(t, m.Host, "/jar", "2")
+	m.want(c, "", "xx")
+	c.AlsoRunOn = nil
+	m.want(c, "", "xx")
+	if err := m.Remove("/jar"); err != nil {
+		t.Fatal(err)
+	}
+	m.want(c, "", "xxx")
+	m.want(c, "", "xxx")
+}

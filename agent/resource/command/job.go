@@ -43,7 +43,14 @@ type job struct {
 	missing error
 	// inputs is the hash of all that makes the script run again. attempt also covers the guard.
 	inputs, attempt string
+	// paths has the hashes of AlsoRunOn, and moved means that they differ from those of the last success. They are no part of inputs,
+	// so that the notes of releases before 0.4.0 stay valid.
+	paths map[string]string
+	moved bool
 }
+
+// done reports whether a note says that the script has succeeded with today's inputs.
+func (j *job) done(note string) bool { return note == completed+j.inputs && !j.moved }
 
 func (c *command) prepare(ctx context.Context) (j *job, err error) {
 	j = &job{directory: cmp.Or(c.want.Directory, "/")}
@@ -68,7 +75,7 @@ func (c *command) prepare(ctx context.Context) (j *job, err error) {
 	}
 	j.inputs = starts.Sum(fmt.Appendf(nil, "%q %q %q %q %q", j.script, own, j.user.Name, j.directory, files))
 	j.attempt = starts.Sum(fmt.Appendf(nil, "%q %q %q", j.inputs, c.want.Creates, j.test))
-	return j, nil
+	return j, c.comparePaths(j)
 }
 
 // shell returns the arguments of a shell of the job's account, and the input that makes it run a script.

@@ -34,7 +34,7 @@ func validate(s *desired.State, v *desired.Validator) {
 		script.Validate(v, "command", c)
 		v.Require((c.Creates == "") != (c.Test == ""), "guard of command %s", c.Name)
 		v.Optional("path that command "+c.Name+" creates", desired.IsPath, c.Creates)
-		v.Each("path that command "+c.Name+" depends on", desired.IsPath, c.RunOn...)
+		v.Each("path that command "+c.Name+" depends on", desired.IsPath, slices.Concat(c.RunOn, c.AlsoRunOn)...)
 	}
 }
 

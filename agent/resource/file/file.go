@@ -66,7 +66,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		one.gate = gate
 		list = append(list, one)
 	}
-	return list
+	return append(list, newDelivered(gate)...)
 }
 
 // secretMode is the default mode of a file that is a secret.
@@ -272,6 +272,9 @@ func (f *file) writeWhole(ctx context.Context) error {
 		return conffile.ApplyDir(f.host, &f.want)
 	case f.spec.GetLink() != "":
 		if err := conffile.Keep(f.host, f.want.Path); err != nil {
+			return err
+		}
+		if err := starts.Linked(f.host, f.want.Path); err != nil {
 			return err
 		}
 		return conffile.ApplyLink(f.host, f.want.Path, f.spec.GetLink(), f.want.Owner)

@@ -85,16 +85,17 @@ func (g *gate) after() []string {
 // pass returns nil if files may change.
 func (g *gate) pass(ctx context.Context) error {
 	if !g.open && time.Since(g.tried) > verdictLasts {
-		g.failure = g.try(ctx)
+		g.failure = g.try(ctx, nil)
 		g.open, g.tried = g.failure == nil, time.Now()
 	}
 	return g.failure
 }
 
-// try makes the pending changes in a copy of the machine's files, and runs the commands that guard them there.
-func (g *gate) try(ctx context.Context) error {
+// try makes the pending changes in a copy of the machine's files, and runs the commands that guard them there, or that
+// guard the changes that others have made.
+func (g *gate) try(ctx context.Context, made []change) error {
 	changes, unrendered := g.pending(ctx)
-	due, err := g.due(ctx, changes)
+	due, err := g.due(ctx, slices.Concat(changes, made))
 	if err != nil || len(due) == 0 {
 		return err
 	}

@@ -2,7 +2,6 @@ package file
 
 import (
 	"context"
-	"path"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
@@ -50,11 +49,7 @@ func (f *file) sum() (string, error) {
 	case f.spec.GetDirectory():
 		return "", nil
 	case target != "":
-		if !path.IsAbs(target) {
-			target = path.Join(path.Dir(f.want.Path), target)
-		}
-		now, err := starts.Hash(f.host, []string{target})
-		return now[target], err
+		return starts.LinkSum(f.host, f.want.Path, target)
 	}
 	return starts.Sum(f.want.Content), nil
 }

@@ -28,6 +28,9 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 	}
 }
 
+// Baseline implements converge.Baselined.
+func (s *service) Baseline() error { return s.starts.Baseline(s.want) }
+
 // Follows implements converge.Following.
 func (s *service) Follows(ctx context.Context) ([]string, error) {
 	if !s.want.Running || len(s.peers.services) == 1 {

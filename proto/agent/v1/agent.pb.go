@@ -5545,8 +5545,10 @@ type Command struct {
 	Creates string                 `protobuf:"bytes,3,opt,name=creates,proto3" json:"creates,omitempty"`
 	Test    string                 `protobuf:"bytes,4,opt,name=test,proto3" json:"test,omitempty"`
 	// True if the command runs again when its script or the files in run_on change.
-	Reruns      bool              `protobuf:"varint,14,opt,name=reruns,proto3" json:"reruns,omitempty"`
-	RunOn       []string          `protobuf:"bytes,5,rep,name=run_on,json=runOn,proto3" json:"run_on,omitempty"`
+	Reruns bool     `protobuf:"varint,14,opt,name=reruns,proto3" json:"reruns,omitempty"`
+	RunOn  []string `protobuf:"bytes,5,rep,name=run_on,json=runOn,proto3" json:"run_on,omitempty"`
+	// As also_restart_on of a service.
+	AlsoRunOn   []string          `protobuf:"bytes,15,rep,name=also_run_on,json=alsoRunOn,proto3" json:"also_run_on,omitempty"`
 	User        string            `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
 	Directory   string            `protobuf:"bytes,7,opt,name=directory,proto3" json:"directory,omitempty"`
 	Environment map[string]string `protobuf:"bytes,8,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -5629,6 +5631,13 @@ func (x *Command) GetReruns() bool {
 func (x *Command) GetRunOn() []string {
 	if x != nil {
 		return x.RunOn
+	}
+	return nil
+}
+
+func (x *Command) GetAlsoRunOn() []string {
+	if x != nil {
+		return x.AlsoRunOn
 	}
 	return nil
 }
@@ -7391,6 +7400,9 @@ type Service struct {
 	Running   bool     `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
 	Enabled   bool     `protobuf:"varint,3,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
+	// The paths that restartOn and reloadOn cover only since 0.4.0. In the other lists, an older agent would take them for changed.
+	AlsoRestartOn []string `protobuf:"bytes,14,rep,name=also_restart_on,json=alsoRestartOn,proto3" json:"also_restart_on,omitempty"`
+	AlsoReloadOn  []string `protobuf:"bytes,15,rep,name=also_reload_on,json=alsoReloadOn,proto3" json:"also_reload_on,omitempty"`
 	// The complete unit file. If unset, the system's unit is used.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
 	// The content of a drop-in file, if any.
@@ -7461,6 +7473,20 @@ func (x *Service) GetEnabled() bool {
 func (x *Service) GetRestartOn() []string {
 	if x != nil {
 		return x.RestartOn
+	}
+	return nil
+}
+
+func (x *Service) GetAlsoRestartOn() []string {
+	if x != nil {
+		return x.AlsoRestartOn
+	}
+	return nil
+}
+
+func (x *Service) GetAlsoReloadOn() []string {
+	if x != nil {
+		return x.AlsoReloadOn
 	}
 	return nil
 }
@@ -9294,14 +9320,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aF\n" +
 	"\x18StructuredVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x03\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x18\n" +
 	"\acreates\x18\x03 \x01(\tR\acreates\x12\x12\n" +
 	"\x04test\x18\x04 \x01(\tR\x04test\x12\x16\n" +
 	"\x06reruns\x18\x0e \x01(\bR\x06reruns\x12\x15\n" +
-	"\x06run_on\x18\x05 \x03(\tR\x05runOn\x12\x12\n" +
+	"\x06run_on\x18\x05 \x03(\tR\x05runOn\x12\x1e\n" +
+	"\valso_run_on\x18\x0f \x03(\tR\talsoRunOn\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12\x1c\n" +
 	"\tdirectory\x18\a \x01(\tR\tdirectory\x12D\n" +
 	"\venvironment\x18\b \x03(\v2\".agent.v1.Command.EnvironmentEntryR\venvironment\x12\x14\n" +
@@ -9465,13 +9492,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04drop\x18\b \x01(\bR\x04drop\"5\n" +
 	"\tPortRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xb4\x03\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\x82\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x18\n" +
 	"\aenabled\x18\x03 \x01(\bR\aenabled\x12\x1d\n" +
 	"\n" +
-	"restart_on\x18\x04 \x03(\tR\trestartOn\x12\x1d\n" +
+	"restart_on\x18\x04 \x03(\tR\trestartOn\x12&\n" +
+	"\x0falso_restart_on\x18\x0e \x03(\tR\ralsoRestartOn\x12$\n" +
+	"\x0ealso_reload_on\x18\x0f \x03(\tR\falsoReloadOn\x12\x1d\n" +
 	"\acontent\x18\x05 \x01(\tH\x00R\acontent\x88\x01\x01\x12\x1f\n" +
 	"\boverride\x18\x06 \x01(\tH\x01R\boverride\x88\x01\x01\x12\x16\n" +
 	"\x06masked\x18\a \x01(\bR\x06masked\x12/\n" +

@@ -1,0 +1,98 @@
+package spec
+
+import (
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Watchable holds the paths of a pool that restartOn, reloadOn and runOn can cover, and with them a service's validate.
+type Watchable struct {
+	// paths are sorted.
+	paths []string
+	// targets has the absolute target of each link.
+	targets map[string]string
+	// excluded says why the other entries of files cannot be covered.
+	excluded map[string]string
+}
+
+// WatchableOf returns a pool's files, links, absent paths, downloads and certificates.
+func WatchableOf(spec *provisionrv1.PoolSpec) *Watchable {
+	w := &Watchable{targets: map[string]string{}, excluded: map[string]string{}}
+	for _, f := range spec.GetFiles() {
+		switch {
+		case f.IfMissing:
+			w.excluded[f.Path] = "has ifMissing, so its changes are its program's own"
+		case f.Directory:
+			w.excluded[f.Path] = "is a directory in which this pool has no files"
+		default:
+			w.paths = append(w.paths, f.Path)
+		}
+		if path.IsAbs(f.Link) {
+			w.targets[f.Path] = path.Clean(f.Link)
+		} else if f.Link != "" {
+			w.targets[f.Path] = path.Join(path.Dir(f.Path), f.Link)
+		}
+	}
+	for _, d := range spec.GetDownloads() {
+		w.paths = append(w.paths, d.Path)
+	}
+	for _, c := range spec.GetCertificates() {
+		w.paths = append(w.paths, pki.ServiceFiles(c.Path)...)
+	}
+	slices.Sort(w.paths)
+	return w
+}
+
+// Covered returns, sorted, the paths at or below any of the names. A link also covers what its target does.
+func (w *Watchable) Covered(names []string) []string {
+	covered := map[string]bool{}
+	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
+		for _, file := range slices.Concat(w.find(queue[0])) {
+			if target := w.targets[file]; target != "" && !covered[file] {
+				queue = append(queue, target)
+			}
+			covered[file] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(covered))
+}
+
+// find returns the paths at a name and those below it.
+func (w *Watchable) find(name string) (same, below []string) {
+	name = strings.TrimSuffix(name, "/")
+	if i, found := slices.BinarySearch(w.paths, name); found {
+		same = w.paths[i : i+1]
+	}
+	first, _ := slices.BinarySearch(w.paths, name+"/")
+	end, _ := slices.BinarySearch(w.paths, name+string('/'+1))
+	return same, w.paths[first:end]
+}
+
+// checkAll checks the list of paths at p.
+func (w *Watchable) checkAll(d *document, p string, files []string) {
+	d.unique(p, len(files), func(i int) (string, string) { return "", files[i] })
+	for i, file := range files {
+		w.check(d, at(p, i), file)
+	}
+}
+
+// check checks that the entry at p covers something.
+func (w *Watchable) check(d *document, p, file string) {
+	switch same, below := w.find(file); {
+	case len(same)+len(below) > 0:
+	case w.excluded[file] != "":
+		d.complain(p, "name the files that the service reads", "%s %s", show(file), w.excluded[file])
+	default:
+		hint := "declare it in spec.files"
+		if d.left.searches++; d.left.searches <= maxSearches {
+			hint = cmp.Or(didYouMean(file, w.paths), hint)
+		}
+		d.complain(p, hint, "%s is not a file of this pool", show(file))
+	}
+}
