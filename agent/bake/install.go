@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/download"
+	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/locale"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/agent/resource/proxy"
@@ -45,7 +46,11 @@ type oven struct {
 func install(ctx context.Context, h *host.Host, r *agentv1.Recipe, log *slog.Logger) (leftOut []string, err error) {
 	s := &desired.State{Machine: r.GetMachine(), Pool: r.GetPool()}
 	o := &oven{host: h, log: log, state: s}
-	if err := o.apply(ctx, slices.Concat(proxy.New(s, h), repo.New(s, h))...); err != nil {
+	settings := slices.DeleteFunc(slices.Concat(download.New(s, h), file.New(s, h)), func(r converge.Resource) bool {
+		first, ok := r.(converge.Preceding)
+		return !ok || len(first.Before()) == 0
+	})
+	if err := o.apply(ctx, slices.Concat(proxy.New(s, h), settings, repo.New(s, h))...); err != nil {
 		return nil, err
 	}
 	if leftOut, err = o.installPackages(ctx); err != nil {

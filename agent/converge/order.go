@@ -76,6 +76,7 @@ func newGraph(resources []Resource) (*graph, error) {
 		}
 		g.named[i] = slices.DeleteFunc(g.named[i], func(j int) bool { return !slices.Contains(g.needs[i], j) })
 	}
+	g.precede(resources, byKind)
 	return g, nil
 }
 

@@ -2,11 +2,13 @@ package desired
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/implied"
+	"github.com/provisionr/provisionr/internal/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -41,11 +43,46 @@ func Recipe(p *provisionrv1.Pool, mirrors map[string]string, sharedKernel bool) 
 		}
 	}
 	for _, d := range whole.GetDownloads() {
-		if standsAlone(d, whole) {
+		early := pkgconf.Download(d, whole)
+		if early && (slices.ContainsFunc(d.GetUrls(), mayHoldSecret) || private(d.GetPath(), d.GetMode())) {
+			return nil, unshared(d.GetPath())
+		}
+		if early || standsAlone(d, whole) {
 			pool.Downloads = append(pool.Downloads, d)
 		}
 	}
+	for _, f := range whole.GetFiles() {
+		if !pkgconf.Path(f.GetPath(), whole) {
+			continue
+		}
+		if !shareable(f) {
+			return nil, unshared(f.GetPath())
+		}
+		pool.Files = append(pool.Files, f)
+	}
 	return &agentv1.Recipe{Machine: machine, Pool: pool}, nil
+}
+
+func unshared(path string) error {
+	return errs.New(errs.Unsupported, "%s configures the package manager, and is a template or may hold a secret", path)
+}
+
+// credentials matches a password, a private key, and a URL with a user or a query. The queries of dnf's mirror lists are public.
+var credentials = regexp.MustCompile(`(?im)password|private key|://[^/\s]*@|^\s*(deb|uris|baseurl).*\?`)
+
+// shareable reports whether a file is the same on all machines, and may be read by whoever can read an image.
+func shareable(f *agentv1.File) bool {
+	switch {
+	case f.GetDirectory(), f.GetAbsent():
+		return true
+	case f.GetSecret() != "", f.GetTemplate() != "", slices.ContainsFunc(f.GetParts().GetParts(), (*agentv1.Part).GetRender):
+		return false
+	}
+	return !private(f.GetPath(), f.GetMode()) && !credentials.MatchString(pkgconf.Text(f))
+}
+
+func private(path string, mode uint32) bool {
+	return strings.HasPrefix(path, "/etc/apt/auth.conf") || mode != 0 && mode&0o004 == 0
 }
 
 // mayHoldSecret reports whether a URL has a user or a query, as signed URLs do.

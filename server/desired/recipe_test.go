@@ -32,3 +32,19 @@ func TestRecipeHasOnlyWhatStandsWithoutThePool(t *testing.T) {
 		t.Errorf("a repository with a password gives %v, want a refusal that does not quote it", err)
 	}
 }
+
+func TestRecipeHasThePackageManagersSettingsUnlessTheyArePrivate(t *testing.T) {
+	const pin = "/etc/apt/preferences.d/pin"
+	for f, baked := range map[*provisionrv1.File]bool{
+		{Path: pin, Content: new("Pin: version 3.*")}:                       true,
+		{Path: pin, Content: new("x"), Mode: "0600"}:                        false,
+		{Path: pin, Template: new("{{ .Vars.pin }}")}:                       false,
+		{Path: pin, Secret: "pin", Mode: "0644"}:                            false,
+		{Path: "/etc/apt/sources.list", Content: new("deb https://a:b@c/")}: false,
+	} {
+		recipe, err := desired.Recipe(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{f}}}, nil, true)
+		if (err == nil) != baked || baked && len(recipe.GetPool().GetFiles()) != 1 {
+			t.Errorf("%v: got %v, %v", f, recipe, err)
+		}
+	}
+}

@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -58,7 +59,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	for _, d := range s.Pool.GetDownloads() {
 		list = append(list, &download{
 			host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits,
-			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(),
+			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(), early: pkgconf.Download(d, s.Pool),
 		})
 	}
 	return append(list, unlistedDownloads(h, s.Pool, pool)...)
@@ -74,6 +75,8 @@ type download struct {
 	pool   *starts.Pool
 	client *fetch.Client
 	limits limits
+	// early means that it configures the package manager.
+	early bool
 	// broken is the error from creating client.
 	broken error
 
@@ -87,7 +90,18 @@ func (d *download) Name() string { return "download/" + d.want.Path }
 
 // After implements converge.Ordered: a package provides xz, and the owner must exist.
 func (d *download) After() []string {
+	if d.early {
+		return []string{"resolver", "proxy"}
+	}
 	return []string{"package", "user", "group", "resolver", "proxy", "filesystem"}
+}
+
+// Before implements converge.Preceding.
+func (d *download) Before() []string {
+	if d.early {
+		return pkgconf.Readers()
+	}
+	return nil
 }
 
 // Triggers implements converge.Triggered.

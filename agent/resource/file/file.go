@@ -66,6 +66,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		one.gate = gate
 		list = append(list, one)
 	}
+	gate.splitEarly()
 	return append(list, newDelivered(gate)...)
 }
 
@@ -140,6 +141,9 @@ func (f *file) Name() string { return "file/" + f.want.Path }
 
 // After implements converge.Ordered. Packages and accounts create owners, directories and the originals of files.
 func (f *file) After() []string {
+	if f.gate.early {
+		return f.before
+	}
 	return slices.Concat([]string{"package", "group", "user", "certificate"}, f.before, f.gate.after())
 }
 

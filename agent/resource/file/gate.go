@@ -48,6 +48,8 @@ type gate struct {
 	validators []validator
 	files      []*file
 	unlisted   []*unlisted
+	// early means that its files come before packages.
+	early bool
 
 	open bool
 	// failure is why it was closed at the time tried.
@@ -76,7 +78,7 @@ func newGate(s *desired.State, h *host.Host, contents *render.Renderer) *gate {
 
 // after returns the kinds of resources that may provide a command, or what it reads.
 func (g *gate) after() []string {
-	if len(g.validators) == 0 {
+	if len(g.validators) == 0 || g.early {
 		return nil
 	}
 	return []string{"filesystem", "package", "group", "user", "download", "certificate"}

@@ -1,0 +1,88 @@
+package file
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/pkgconf"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+var (
+	// hook matches the settings with which apt and dpkg run a program (apt.conf(5), dpkg(1)).
+	hook = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?im)^[^#/\n]*((pre|post)-invoke|pre-install-pkgs|proxy-?auto-?detect)`)
+	})
+	// keyPath finds the keys that a source names (sources.list(5), dnf.conf(5)).
+	keyPath = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?i)(?:signed-by[=:] *|(?:gpgkey|ssl\w+) *= *(?:file://)?)(/[^\s\],${]+)(?:[\s\],]|$)`)
+	})
+)
+
+// splitEarly moves the files that come before packages to a gate of their own, because the other validators need those packages.
+func (g *gate) splitEarly() {
+	early := &gate{host: g.host, state: g.state, contents: g.contents, early: true, open: g.open}
+	names := map[string]bool{}
+	for _, f := range g.files {
+		if pkgconf.Path(f.spec.Path, g.state.Pool) && !f.needsPackages() {
+			f.gate, early.files, names[f.Name()] = early, append(early.files, f), true
+		}
+	}
+	for _, u := range g.unlisted {
+		if pkgconf.Path(u.path, g.state.Pool) {
+			u.gate, early.unlisted, names[u.Name()] = early, append(early.unlisted, u), true
+		}
+	}
+	late := func(name string) bool { return !names[name] }
+	for _, f := range early.files {
+		f.before = slices.DeleteFunc(f.before, late)
+	}
+	for _, u := range early.unlisted {
+		u.after = slices.DeleteFunc(u.after, late)
+	}
+	early.validators = slices.DeleteFunc(slices.Clone(g.validators), func(v validator) bool { return late(v.subject) })
+}
+
+// needsPackages reports whether a setting of the package manager relies on something that the machine may only get later. To write it
+// first would keep the packages from ever being installed.
+func (f *file) needsPackages() bool {
+	exists := func(path string) bool { return conffile.Exists(f.host, path) }
+	if _, err := f.accounts.Owner(f.spec.Path, f.spec.Owner, f.spec.Group); err != nil {
+		return true
+	}
+	if words := strings.Fields(f.spec.Validate); len(words) > 0 {
+		has := func(dir string) bool { return exists(path.Join(dir, words[0])) }
+		if !slices.ContainsFunc([]string{"/", "/bin", "/usr/bin", "/usr/sbin"}, has) {
+			return true
+		}
+	}
+	if (f.spec.GetParts() != nil || f.spec.GetAbsent()) && !exists(f.spec.Path) {
+		return true
+	}
+	text := pkgconf.Text(f.spec)
+	lacks := func(key []string) bool { return !exists(key[1]) && !comesEarly(key[1], f.gate.state.Pool) }
+	return hook().MatchString(text) || slices.ContainsFunc(keyPath().FindAllStringSubmatch(text, -1), lacks)
+}
+
+// comesEarly reports whether the pool provides a key before packages.
+func comesEarly(key string, pool *agentv1.PoolComponent) bool {
+	return slices.ContainsFunc(pool.GetFiles(), func(f *agentv1.File) bool { return f.Path == key && pkgconf.Path(key, pool) }) ||
+		slices.ContainsFunc(pool.GetDownloads(), func(d *agentv1.Download) bool { return d.Path == key && pkgconf.Download(d, pool) })
+}
+
+func (g *gate) before() []string {
+	if g.early {
+		return pkgconf.Readers()
+	}
+	return nil
+}
+
+// Before implements converge.Preceding.
+func (f *file) Before() []string { return f.gate.before() }
+
+// Before implements converge.Preceding.
+func (g *unlisted) Before() []string { return g.gate.before() }

@@ -1,0 +1,40 @@
+package file_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/resource/download"
+	"github.com/provisionr/provisionr/agent/resource/file"
+	"github.com/provisionr/provisionr/agent/resource/pkg"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestSettingsOfThePackageManagerComeFirstUnlessTheyNeedPackages(t *testing.T) {
+	h, _ := validating(t)
+	if _, err := run(t, h, state(whole("/etc/apt/old", ""))); err != nil {
+		t.Fatal(err)
+	}
+	owned, checked := whole("/etc/apt/owned", ""), whole("/etc/apt/checked", "")
+	owned.Owner, checked.Validate = "later", "later %s"
+	s := guarded(whole(conf, ""), owned, checked,
+		&agentv1.File{Path: "/etc", Source: &agentv1.File_Directory{Directory: true}},
+		&agentv1.File{Path: "/etc/dnf/automatic.conf", Source: &agentv1.File_Parts{Parts: &agentv1.Parts{}}},
+		whole("/etc/apt/pin", "Pin: version 3.*"),
+		whole("/etc/apt/hook", `DPkg::Post-Invoke {"later";};`),
+		whole("/etc/apt/signed", "deb [signed-by=/etc/apt/key] http://a b c"),
+		whole("/etc/apt/keyless", "Signed-By: /etc/apt/later"),
+	)
+	s.Pool.Downloads = []*agentv1.Download{{Path: "/etc/apt/key"}, {Path: "/opt/tool"}}
+	ordered, err := converge.Order(slices.Concat(pkg.New(s, h), download.New(s, h), file.New(s, h)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"download//etc/apt/key", "file//etc/apt/pin", "file//etc/apt/signed", "file//etc/apt/old", "package/all"}
+	for i, name := range want {
+		if ordered[i].Name() != name {
+			t.Errorf("place %d: got %s, want %s", i, ordered[i].Name(), name)
+		}
+	}
+}
