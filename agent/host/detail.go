@@ -15,6 +15,7 @@ const detaching = 500 * time.Millisecond
 // Detail is a unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
 type Detail struct {
 	Unit
+	Origins
 	// ID is the unit's real name. systemd signals and logs under it alone, whichever alias it was asked for.
 	ID string
 	// Stale means that the unit's files have changed since systemd read them.
@@ -79,6 +80,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if micros := p.number("StateChangeTimestampMonotonic"); micros > 0 {
 		d.Changed = fromMonotonic(micros)
 	}
+	d.Origins = p.origins()
 	d.After, d.Before = p.list("After"), p.list("Before")
 	d.CanReload, d.ReloadsToo = p["CanReload"] == true, p.list("PropagatesReloadTo")
 	id, _ := p["InvocationID"].([]byte)

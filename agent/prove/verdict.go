@@ -65,6 +65,14 @@ func (v Verdict) Noting(what string, names []string) Verdict {
 	return v
 }
 
+// Advising is Noting with a remedy, which makes `verify` show the note.
+func (v Verdict) Advising(what string, names []string, remedy string) Verdict {
+	if v.State == agentv1.ProofState_PROOF_STATE_PROVEN && len(names) > 0 {
+		v.Remedy = strings.TrimPrefix(v.Remedy+"; "+remedy, "; ")
+	}
+	return v.Noting(what, names)
+}
+
 // Nothing is the verdict when there is nothing to observe, so that the resource's check decides.
 var Nothing = Verdict{}
 

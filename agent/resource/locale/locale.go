@@ -150,7 +150,8 @@ func (r *locale) Apply(ctx context.Context) error {
 	for i := range files {
 		err = errors.Join(err, conffile.Apply(r.host, &files[i]))
 	}
-	return err
+	// Until it is reloaded, systemd starts services with the locale of the boot.
+	return errors.Join(err, r.host.Units.DaemonReload(ctx))
 }
 
 // normalize normalizes a locale's character set as glibc's _nl_normalize_codeset does: de_DE.UTF-8 becomes de_DE.utf8.

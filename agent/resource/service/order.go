@@ -6,13 +6,16 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // stampDir has a file NAME.ran for each command, which gets new content with each successful run.
 const stampDir = conffile.StateDir + "/commands/"
 
-func isStamp(path string) bool { return strings.HasPrefix(path, stampDir) }
+func isStamp(path string) bool {
+	return strings.HasPrefix(path, stampDir) || strings.HasPrefix(path, starts.AccountStamps)
+}
 
 // followCommands orders the service after the commands that precede it, and has it restarted by those that name it.
 func (s *service) followCommands(commands []*agentv1.Command) {

@@ -58,7 +58,7 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
-	return v
+	return noteLacks(ctx, p, v)
 }
 
 // reached reports whether a run has dealt with a resource, instead of predating or deferring it.

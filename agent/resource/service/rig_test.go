@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/agent/resource/user"
 	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -62,7 +63,11 @@ func (r *rig) state() *desired.State {
 
 func (r *rig) resources() []converge.Resource {
 	s := r.state()
-	return append(file.New(s, &r.host), service.New(s, &r.host, "file")...)
+	all := file.New(s, &r.host)
+	if len(r.pool.Users) > 0 {
+		all = append(all, user.New(s, &r.host)...)
+	}
+	return append(all, service.New(s, &r.host, "file", "user")...)
 }
 
 // run converges once, and checks what that did to units.

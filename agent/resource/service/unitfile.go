@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -40,9 +41,9 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	return append(files, content), nil
 }
 
-// watched returns the files whose change restarts the unit: restartOn, its own and its template's.
+// watched returns the files whose change restarts the unit: restartOn, its account's stamp, its own and its template's.
 func watched(want *agentv1.Service, units []*agentv1.Service) []string {
-	files := slices.Clone(want.RestartOn)
+	files := append(slices.Clone(want.RestartOn), starts.AccountStamps+want.Name)
 	for _, unit := range units {
 		if unit.Content != nil {
 			files = append(files, contentPath(unit.Name))

@@ -24,6 +24,7 @@ type memberships struct {
 	host     *host.Host
 	notes    notes[[]string]
 	accounts *accounts.Reader
+	services services
 	wanted   map[string][]string
 	mu       sync.Mutex
 }
@@ -107,9 +108,14 @@ func (m *memberships) Apply(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	db, err := m.accounts.Load()
+	if err != nil {
+		return err
+	}
 	for _, user := range slices.Sorted(maps.Keys(stale)) {
+		u, _ := db.User(user)
 		for _, g := range stale[user] {
-			if err := run(ctx, m.host, "gpasswd", "--delete", user, g); err != nil {
+			if err := m.services.change(ctx, u, inGroup(db, g), "gpasswd", "--delete", user, g); err != nil {
 				return fmt.Errorf("cannot remove account %s from group %s: %w", user, g, err)
 			}
 		}

@@ -63,7 +63,8 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, fmt.Sprintf("group %s has gid %s, not %d", g.Name, line[2], g.Gid))
 		}
 	}
-	return prove.Mismatch(expected, wrong, prove.Repairs)
+	return prove.Mismatch(expected, wrong, prove.Repairs).
+		Advising("running without a group of their account", lackingGroups(p), "run `systemctl restart UNIT` on the machine")
 }
 
 // wrongKeys says what is wrong with the keys of an account, given its fields in passwd(5), or returns "".

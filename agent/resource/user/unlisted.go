@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
@@ -26,13 +23,14 @@ const (
 // unlisted is an account that has left the manifest. It is removed if the agent added it, and restored otherwise. Other resources
 // revoke its keys, groups and sudo rules first, without waiting.
 type unlisted struct {
-	host    *host.Host
-	origins *origins
-	name    string
+	host     *host.Host
+	origins  *origins
+	name     string
+	services services
 }
 
 // unlisted returns a resource for each added or changed account that has left the manifest.
-func (o *origins) unlisted(h *host.Host) []converge.Resource {
+func (o *origins) unlisted(h *host.Host, running services) []converge.Resource {
 	noted, err := o.notes.view()
 	if err != nil {
 		return nil // user/left reports the error
@@ -40,7 +38,7 @@ func (o *origins) unlisted(h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	for _, name := range slices.Sorted(maps.Keys(noted)) {
 		if known := noted[name]; !o.listed[name] && (known.Added || known.Before != nil) {
-			list = append(list, &unlisted{h, o, name})
+			list = append(list, &unlisted{h, o, name, running})
 		}
 	}
 	return list
@@ -97,19 +95,18 @@ func (g *unlisted) Apply(ctx context.Context) error {
 		return err
 	}
 	if !known.Added {
-		args := []string{"--shell", known.Before.Shell, "--home", known.Before.Home, "--gid", strconv.Itoa(known.Before.GID), g.name}
-		if err := run(ctx, g.host, "usermod", args...); err != nil {
-			return fmt.Errorf("cannot change account %s: %w", g.name, err)
+		if err := g.restore(ctx, u, known.Before); err != nil {
+			return err
 		}
 		known.Before = nil
 		return g.origins.note(g.name, known)
 	}
-	unit, err := g.runningService(u)
+	units, err := unitsOf(g.host, u, anyProcess)
 	if err != nil {
 		return err
 	}
-	if unit != "" {
-		return errs.New(errs.Conflict, "cannot remove account %s, which is not listed any more: %s runs as it", g.name, unit).
+	if len(units) > 0 {
+		return errs.New(errs.Conflict, "cannot remove account %s, which is not listed any more: %s runs as it", g.name, units[0]).
 			WithHint("stop it, run it as another account, or list the account under users again")
 	}
 	if err := remove(ctx, g.host, db, u); err != nil {
@@ -151,31 +148,6 @@ func (g *unlisted) userData(home string) (string, error) {
 		more, err2 := conffile.Dirs(g.host, home+"/"+name, "*")
 		if err := errors.Join(err, err2); err != nil || len(inside)+len(more) > 0 {
 			return name, err
-		}
-	}
-	return "", nil
-}
-
-// runningService returns a service that runs as the account, or "". Login sessions do not count, so they cannot prevent removal.
-func (g *unlisted) runningService(u accounts.User) (string, error) {
-	processes, err := conffile.Dirs(g.host, "/proc", "[0-9]*")
-	if err != nil {
-		return "", err
-	}
-	for _, pid := range processes {
-		st, err := conffile.Stat(g.host, "/proc/"+pid)
-		if err != nil || int(st.Uid) != u.UID {
-			continue // the process may have exited
-		}
-		// The last line is that of the unified hierarchy, or of systemd's own (cgroups(7)).
-		group, err := conffile.Read(g.host, "/proc/"+pid+"/cgroup", maxSkel)
-		if err != nil || strings.Contains(string(group), "/user.slice/") {
-			continue
-		}
-		for element := range strings.SplitSeq(strings.TrimSpace(string(group)), "/") {
-			if strings.HasSuffix(element, ".service") && element != "ssh.service" && element != "sshd.service" {
-				return element, nil
-			}
 		}
 	}
 	return "", nil

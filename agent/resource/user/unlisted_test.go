@@ -77,9 +77,7 @@ func TestAnAccountThatServesStays(t *testing.T) {
 	} {
 		m := withAda(t)
 		m.write("proc/7/cgroup", group+"\n")
-		if err := os.Chown(filepath.Join(m.host.Root, "proc/7"), person, -1); err != nil {
-			t.Fatal(err)
-		}
+		m.write("proc/7/status", fmt.Sprintf("Name: shop\nUid: %d\nGid: 1\n", person))
 		list := m.resources()
 		err := list[len(list)-1].Apply(t.Context())
 		if serves && (!errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "shop.service runs as it")) || !serves && err != nil {
@@ -92,7 +90,7 @@ func TestWhatWeChangedOfAnAccountComesBack(t *testing.T) {
 	m := withBob(t)
 	m.write("bin/zsh", "")
 	m.settle(m.resources(&agentv1.User{Name: "bob", Shell: "/bin/zsh"})[0])
-	m.commands.On("usermod --shell /bin/sh --home /home/bob", func(hosttest.Call) (host.Result, error) {
+	m.commands.On("usermod --shell /bin/sh --gid", func(hosttest.Call) (host.Result, error) {
 		m.write("etc/passwd", strings.ReplaceAll(m.read("etc/passwd"), "/bin/zsh", "/bin/sh"))
 		return host.Result{}, nil
 	})

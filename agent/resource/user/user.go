@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/strays"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -58,6 +59,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	db := accounts.NewReader(h)
 	listed := make(map[string]bool)
 	given, origins := newMemberships(h, db, s.Pool.GetUsers()), newOrigins(h, db, s.Pool.GetUsers())
+	running := services{host: h, pool: starts.Of(s, h)}
+	given.services = running
 	after := []string{"package"}
 	for _, g := range s.Pool.GetGroups() {
 		if !g.Absent {
@@ -67,6 +70,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	for _, u := range s.Pool.GetUsers() {
 		file, err := sudoers(u)
 		a := &account{host: h, accounts: db, want: u, given: given, origins: origins, sudoers: file, broken: err, after: slices.Clone(after)}
+		a.services = running
 		for _, f := range s.Pool.GetFilesystems() {
 			// A later mount would hide the home directory and its keys.
 			if strings.HasPrefix(a.home()+"/", f.Path+"/") {
@@ -77,7 +81,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		listed[sudoersName(u.Name)] = true
 	}
 	list = append(list, origins, strays.New(h, "user/strays", "sudo rules of accounts", listed, strays.Place{Dir: sudoersDir, Pattern: sudoersPrefix + "*"}), given)
-	return append(list, origins.unlisted(h)...)
+	return append(list, origins.unlisted(h, running)...)
 }
 
 type account struct {
@@ -86,6 +90,7 @@ type account struct {
 	want     *agentv1.User
 	given    *memberships
 	origins  *origins
+	services services
 	sudoers  conffile.File
 	// broken is set if the sudo rules are invalid.
 	broken error
@@ -171,7 +176,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	if shell := a.shell(known); shell != "" && u.Shell != shell {
 		diffs = append(diffs, "shell is "+u.Shell+", wanted "+shell)
 	}
-	if a.want.Home != "" && u.Home != a.want.Home {
+	if a.moves(u) {
 		diffs = append(diffs, "home is "+u.Home+", wanted "+a.want.Home)
 	}
 	if !a.hasPrimaryGroup(db, u) {
@@ -206,8 +211,8 @@ func (a *account) missingGroups(db *accounts.DB, u accounts.User) []string {
 	return slices.DeleteFunc(slices.Clone(a.want.Groups), func(g string) bool { return db.Belongs(u, g) })
 }
 
-// Apply implements converge.Resource.
-func (a *account) Apply(ctx context.Context) error {
+// apply changes all but the home of an existing account.
+func (a *account) apply(ctx context.Context) error {
 	if a.broken != nil {
 		return a.broken
 	}
@@ -262,8 +267,14 @@ func (a *account) Apply(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := a.makeHome(u, known); err != nil {
+	// A new home is made before the move. Otherwise a file in it would have it made for root.
+	future := u
+	future.Home = a.home()
+	if err := a.makeHome(future, known); err != nil {
 		return err
+	}
+	if a.moves(u) && (!usable(u.Home) || !conffile.Exists(a.host, u.Home)) {
+		return a.writeSudoers(ctx) // The home that it leaves has no keys to revoke.
 	}
 	if err := a.writeKeys(u, known); err != nil {
 		return err
@@ -331,7 +342,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 // recordOriginal records a pre-existing account's settings before their first change.
 func (a *account) recordOriginal(db *accounts.DB, u accounts.User, known origin) (origin, error) {
 	shell := a.shell(known)
-	same := (shell == "" || u.Shell == shell) && (a.want.Home == "" || u.Home == a.want.Home) && a.hasPrimaryGroup(db, u)
+	same := (shell == "" || u.Shell == shell) && !a.moves(u) && a.hasPrimaryGroup(db, u)
 	if known.Made || known.Before != nil || same {
 		return known, nil
 	}
@@ -343,9 +354,6 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	var args []string
 	if shell := a.shell(known); shell != "" && u.Shell != shell {
 		args = append(args, "--shell", shell)
-	}
-	if a.want.Home != "" && u.Home != a.want.Home {
-		args = append(args, "--home", a.want.Home)
 	}
 	if !a.hasPrimaryGroup(db, u) {
 		args = append(args, "--gid", a.want.Group)
@@ -359,7 +367,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	if len(args) == 0 {
 		return nil
 	}
-	if err := run(ctx, a.host, "usermod", append(args, a.want.Name)...); err != nil {
+	if err := a.services.change(ctx, u, a.outdated(db, u), "usermod", append(args, a.want.Name)...); err != nil {
 		return fmt.Errorf("cannot change account %s: %w", a.want.Name, err)
 	}
 	return nil

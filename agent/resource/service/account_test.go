@@ -1,0 +1,127 @@
+package service_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// runningAsApp returns a machine whose service web runs as the account app, and is required by a unit that the pool does not list.
+func runningAsApp(t *testing.T) (*rig, *agentv1.User) {
+	r, app := serving(t), &agentv1.User{Name: "app"}
+	r.pool.Users = []*agentv1.User{app}
+	r.edit("web.service", func(d *host.Detail) { d.RequiredBy = []string{"front.service"} })
+	r.edit("front.service", func(d *host.Detail) { d.Load, d.Active = "loaded", "active" })
+	hosttest.Write(t, r.host, "/etc/passwd", "app:x:900:900::/old:/bin/sh\n")
+	hosttest.Write(t, r.host, "/etc/group", "adm:x:4:\n")
+	hosttest.Write(t, r.host, "/new/data", "")
+	r.process("/system.slice/web.service", "900")
+	return r, app
+}
+
+func (r *rig) process(cgroup, groups string) {
+	hosttest.Write(r.t, r.host, "/proc/7/status", "Name: web\nUid: 900\nGid: 900\nGroups: "+groups+"\n")
+	hosttest.Write(r.t, r.host, "/proc/7/cgroup", "0::"+cgroup+"\n")
+}
+
+func (r *rig) writes(program, file, content string) {
+	r.commands.On(program, func(hosttest.Call) (host.Result, error) {
+		hosttest.Write(r.t, r.host, file, content)
+		return host.Result{}, nil
+	})
+}
+
+// foreseen checks that a preview names the restart of web, and that the jobs wait for the machine's turn.
+func (r *rig) foreseen(jobs string) {
+	r.t.Helper()
+	restarts := func(o converge.Outcome) bool { return strings.HasPrefix(o.Interrupts, "restart web.service") }
+	if run, err := converge.Check(r.t.Context(), r.resources()); err != nil || !slices.ContainsFunc(run.Outcomes, restarts) {
+		r.t.Errorf("the preview names no restart: %+v, %v", run, err)
+	}
+	r.wait = true
+	r.run("")
+	r.wait = false
+	r.run(jobs)
+	r.run("")
+}
+
+func TestNewHomeRestartsInATurn(t *testing.T) {
+	r, app := runningAsApp(t)
+	app.Home = "/new"
+	r.writes("usermod", "/etc/passwd", "app:x:900:900::/new:/bin/sh\n")
+	r.foreseen("stop front, stop web, start web, start front")
+}
+
+func TestFailedMoveLeavesTheServiceRunning(t *testing.T) {
+	for cgroup, want := range map[string]int{"/system.slice/web.service": 4, "/user.slice/session-1.scope": 0} {
+		r, app := runningAsApp(t)
+		app.Home = "/new"
+		r.process(cgroup, "900")
+		r.commands.On("usermod", func(hosttest.Call) (host.Result, error) { return host.Result{Exit: 8}, nil })
+		all, before := r.resources(), len(r.units.Log())
+		account := all[slices.IndexFunc(all, func(one converge.Resource) bool { return one.Name() == "user/app" })]
+		for range 2 {
+			err := account.Apply(t.Context())
+			if u, _ := r.units.Unit(t.Context(), "web.service"); err == nil || !u.Runs() || len(r.units.Log())-before != want {
+				t.Errorf("%s: got %v after %q", cgroup, err, r.units.Log()[before:])
+			}
+		}
+	}
+}
+
+func TestGroupsRestartInATurnButTheirRepairDoesNot(t *testing.T) {
+	r, app := runningAsApp(t)
+	r.writes("usermod", "/etc/group", "adm:x:4:app\n")
+	r.writes("gpasswd", "/etc/group", "adm:x:4:\n")
+	app.Groups = []string{"adm"}
+	r.foreseen("restart web")
+	r.process("/system.slice/web.service", "4 900")
+	hosttest.Write(t, r.host, "/etc/group", "adm:x:4:\n")
+	r.run("")
+	app.Groups = nil
+	r.foreseen("restart web")
+}
+
+func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
+	r := serving(t)
+	run := r.run("")
+	round := &prove.Round{
+		Prover: &prove.Prover{Config: prove.Config{Host: &r.host}}, State: &desired.State{Pool: r.pool},
+		Run: func() (*converge.Run, error) { return run, nil },
+	}
+	r.edit("web.service", func(d *host.Detail) {
+		d.Sub, d.Since, d.Files = "running", time.Now().Add(-time.Hour), []string{"/etc/site", "/etc/port"}
+	})
+	for age, lacks := range map[time.Duration]bool{time.Minute: true, 2 * time.Hour: false} {
+		if err := os.Chtimes(r.host.Root+"/etc/site", time.Time{}, time.Now().Add(-age)); err != nil {
+			t.Fatal(err)
+		}
+		if v := service.Kind(nil).Proofs[0].Judge(t.Context(), round); strings.Contains(v.Found, "web.service (/etc/site)") != lacks {
+			t.Errorf("written %s ago: got %q", age, v.Found)
+		}
+	}
+}
+
+func TestNewHomeDoesNotStopAServiceWithRejectedFiles(t *testing.T) {
+	r, app := runningAsApp(t)
+	app.Home, r.wait = "/new", false
+	trial := starts.Trial{Suspects: map[string]string{"/etc/site": starts.Sum([]byte("a"))}}
+	if err := trial.Save(&r.host, "web.service"); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.run("").Err(); !errs.Is(err, errs.Conflict) {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}

@@ -1,0 +1,77 @@
+package service
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// noteLacks adds to a verdict the settings that running services have not taken on, and for which nothing restarts them.
+func noteLacks(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
+	var stale, unlimited []string
+	listed := map[string]bool{}
+	for _, f := range p.State.Pool.GetFiles() {
+		listed[f.Path] = !f.IfMissing
+	}
+	for _, want := range p.State.Pool.GetServices() {
+		for unit, d := range runningUnits(ctx, p.Host, want) {
+			read := slices.DeleteFunc(slices.Clone(d.Files), func(file string) bool {
+				return !listed[file] || slices.Contains(want.RestartOn, file)
+			})
+			if files := writtenSince(p.Host, d.Since, append(read, inherited(p.State.Pool)...)); len(files) > 0 {
+				stale = append(stale, unit+" ("+strings.Join(files, ", ")+")")
+			}
+			hasLimits := listed["/etc/security/limits.d/provisionr-"+d.User+".conf"]
+			if hasLimits && !strings.Contains(want.GetContent()+want.GetOverride(), "\nLimit") {
+				unlimited = append(unlimited, unit)
+			}
+		}
+	}
+	slices.Sort(stale)
+	slices.Sort(unlimited)
+	const restart = "run `systemctl restart UNIT` on the machine, or name the pool's files in restartOn"
+	return v.Advising("running without settings that were written since their start", slices.Compact(stale), restart).
+		Advising("running without their account's limits", slices.Compact(unlimited), "give the unit an override with its User= line")
+}
+
+// inherited returns where the pool sets what every service starts with. systemd's defaults include the proxy.
+func inherited(pool *agentv1.PoolComponent) []string {
+	paths := []string{"/etc/systemd/system.conf.d"}
+	if pool.GetLocale() != "" {
+		paths = append(paths, "/etc/default/locale", "/etc/locale.conf")
+	}
+	if pool.GetTimezone() != "" {
+		paths = append(paths, "/etc/localtime")
+	}
+	return paths
+}
+
+func writtenSince(h *host.Host, since time.Time, paths []string) []string {
+	return slices.DeleteFunc(paths, func(path string) bool {
+		st, err := conffile.Stat(h, path)
+		return err != nil || !time.Unix(st.Mtim.Unix()).After(since)
+	})
+}
+
+// runningUnits returns a service and its parts, as far as they have processes. The verdict already says if systemd does not answer.
+func runningUnits(ctx context.Context, h *host.Host, want *agentv1.Service) map[string]host.Detail {
+	if !want.Running || host.IsTemplate(want.Name) {
+		return nil
+	}
+	whole, _ := h.Units.Inspect(ctx, want.Name)
+	units := map[string]host.Detail{want.Name: whole}
+	for _, part := range whole.Parts {
+		units[part], _ = h.Units.Inspect(ctx, part)
+	}
+	maps.DeleteFunc(units, func(unit string, d host.Detail) bool {
+		return !strings.HasSuffix(unit, ".service") || d.Sub != "running" && !d.Populated
+	})
+	return units
+}

@@ -1,0 +1,264 @@
+package user
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// resumeTimeout bounds the start of the units that were stopped for usermod.
+const resumeTimeout = 5 * time.Minute
+
+// services brings changes of accounts to the pool's services that run as them.
+type services struct {
+	host *host.Host
+	pool *starts.Pool
+	// failed is the failure of a usermod for which services were stopped. They are not stopped for another try with this desired state.
+	failed error
+}
+
+// of returns the pool's services with a process of the account that passes a filter.
+func (s *services) of(ctx context.Context, u accounts.User, wanted func(process) bool) ([]string, error) {
+	units, err := unitsOf(s.host, u, wanted)
+	if err != nil {
+		return nil, err
+	}
+	return s.pool.Holding(ctx, units...)
+}
+
+// restart describes the restart of those services.
+func (s *services) restart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
+	units, err := s.of(ctx, u, wanted)
+	return starts.Restart(units, "account "+u.Name+" changes"), err
+}
+
+// change runs a program that changes an account's groups. The services that it outdates restart in the machine's turn, which is
+// recorded first so that a crash cannot lose it.
+func (s *services) change(ctx context.Context, u accounts.User, outdated func(process) bool, program string, args ...string) error {
+	units, err := s.of(ctx, u, outdated)
+	if err != nil {
+		return err
+	}
+	if err := starts.AccountChanged(s.host, units); err != nil {
+		return err
+	}
+	return run(ctx, s.host, program, args...)
+}
+
+// moveHome gives an account another home. usermod(8) refuses that while it has processes, so its services are stopped for that moment.
+func (s *services) moveHome(ctx context.Context, u accounts.User, home string) error {
+	units, err := s.inTheWay(ctx, u)
+	if err != nil {
+		return err
+	}
+	if len(units) > 0 && s.failed != nil {
+		return s.failed
+	}
+	defer s.resume(ctx, units)
+	for _, unit := range slices.Backward(units) {
+		err = errors.Join(err, s.host.Units.Stop(ctx, unit))
+	}
+	if err == nil {
+		err = run(ctx, s.host, "usermod", "--home", home, u.Name)
+	}
+	if s.failed = nil; err != nil {
+		s.failed = errs.New(errs.Conflict, "cannot change the home of account %s: %w", u.Name, err).
+			WithHint("mend that, then have it tried again with systemctl restart provisionr-agent")
+	}
+	return s.failed
+}
+
+// resume starts units, even if the agent is being stopped. One may fail for files that have yet to be written to the new home, so that
+// must not fail the account: the service's own resource tries again and reports it.
+func (s *services) resume(ctx context.Context, units []string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
+	defer cancel()
+	for _, unit := range units {
+		_ = s.host.Units.Start(ctx, unit)
+	}
+}
+
+// inTheWay returns the units that run as an account, and then those that systemd stops with them. It fails if stopping the pool's
+// services would leave a process.
+func (s *services) inTheWay(ctx context.Context, u accounts.User) (units []string, err error) {
+	list, err := processes(s.host, u)
+	if err != nil {
+		return nil, err
+	}
+	var queue []string
+	for _, p := range list {
+		if slices.Contains(queue, p.unit) {
+			continue
+		}
+		holders, err := s.pool.Holding(ctx, p.unit)
+		if err != nil {
+			return nil, err
+		}
+		if p.unit == "" || len(holders) == 0 {
+			return nil, errs.New(errs.Conflict, "cannot change the home of account %s: %s runs as it", u.Name, cmp.Or(p.unit, "process "+p.pid)).
+				WithHint("end it, or list its unit under services")
+		}
+		if err := s.canStart(holders[0]); err != nil {
+			return nil, err
+		}
+		queue = append(queue, p.unit)
+	}
+	for ; len(queue) > 0; queue = queue[1:] {
+		d, err := s.host.Units.Inspect(ctx, queue[0])
+		if err != nil {
+			return nil, err
+		}
+		if (d.Runs() || d.Changing()) && !slices.Contains(units, queue[0]) {
+			units, queue = append(units, queue[0]), slices.Concat(queue, d.Parts, d.RequiredBy)
+		}
+	}
+	return units, nil
+}
+
+// canStart fails if a service has files with which its reload has failed.
+func (s *services) canStart(unit string) error {
+	trial, err := starts.TrialOf(s.host, unit)
+	for path, sum := range trial.Suspects {
+		if now, err := starts.Hash(s.host, []string{path}); err != nil || now[path] == sum {
+			return errs.New(errs.Conflict, "cannot stop %s for a new home: it has rejected %s", unit, path).
+				WithHint("apply corrected files with the previous home first")
+		}
+	}
+	return err
+}
+
+// moves reports whether the account gets another home.
+func (a *account) moves(u accounts.User) bool { return a.want.Home != "" && u.Home != a.want.Home }
+
+// outdated selects the processes that lack a group which the account is about to get. After drift, they still have it.
+func (a *account) outdated(db *accounts.DB, u accounts.User) func(process) bool {
+	lacks := lacksOneOf(db, a.missingGroups(db, u))
+	return func(p process) bool { return lacks(p) || !a.hasPrimaryGroup(db, u) && p.gid == u.GID }
+}
+
+// Interrupts implements converge.Interrupting.
+func (a *account) Interrupts(ctx context.Context) (string, error) {
+	db, err := a.accounts.Load()
+	if err != nil {
+		return "", err
+	}
+	switch u, exists := db.User(a.want.Name); {
+	case !exists, a.want.Absent:
+		return "", nil
+	case a.moves(u):
+		return a.services.restart(ctx, u, anyProcess)
+	default:
+		return a.services.restart(ctx, u, a.outdated(db, u))
+	}
+}
+
+// ApplyRest implements converge.Divisible. Only a new home waits: keys and sudo rules must be revoked at once.
+func (a *account) ApplyRest(ctx context.Context) error { return a.apply(ctx) }
+
+// Apply implements converge.Resource.
+func (a *account) Apply(ctx context.Context) error {
+	if err := a.apply(ctx); err != nil || a.want.Absent {
+		return err
+	}
+	db, err := a.accounts.Load()
+	if err != nil {
+		return err
+	}
+	u, _ := db.User(a.want.Name)
+	if !a.moves(u) {
+		return nil
+	}
+	if err := a.services.moveHome(ctx, u, a.want.Home); err != nil {
+		return err
+	}
+	return a.apply(ctx) // for the keys
+}
+
+// inGroup selects the processes that have a supplementary group.
+func inGroup(db *accounts.DB, name string) func(process) bool {
+	g, _ := db.Group(name)
+	return func(p process) bool { return p.gid != g.GID && p.has(g.GID) }
+}
+
+// Interrupts implements converge.Interrupting.
+func (m *memberships) Interrupts(ctx context.Context) (string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	given, err := m.notes.load()
+	if err != nil {
+		return "", err
+	}
+	stale, err := m.stale(given)
+	if err != nil {
+		return "", err
+	}
+	db, err := m.accounts.Load()
+	if err != nil {
+		return "", err
+	}
+	var all []string
+	for user, groups := range stale {
+		u, _ := db.User(user)
+		for _, g := range groups {
+			units, err := m.services.of(ctx, u, inGroup(db, g))
+			if err != nil {
+				return "", err
+			}
+			all = append(all, units...)
+		}
+	}
+	slices.Sort(all)
+	return starts.Restart(slices.Compact(all), "an account leaves a group"), nil
+}
+
+// ApplyRest implements converge.Divisible. Memberships are revoked at once, and only the restart waits.
+func (m *memberships) ApplyRest(ctx context.Context) error { return m.Apply(ctx) }
+
+// Interrupts implements converge.Interrupting.
+func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
+	_, u, known, ok, err := g.find()
+	if err != nil || !ok || known.Added || known.Before.Home == u.Home && known.Before.GID == u.GID {
+		return "", err
+	}
+	return g.services.restart(ctx, u, anyProcess)
+}
+
+// restore gives an account its original settings. It comes after the services' resources, so it restarts them itself.
+func (g *unlisted) restore(ctx context.Context, u accounts.User, was *before) error {
+	if err := run(ctx, g.host, "usermod", "--shell", was.Shell, "--gid", strconv.Itoa(was.GID), g.name); err != nil {
+		return fmt.Errorf("cannot change account %s: %w", g.name, err)
+	}
+	if u.Home != was.Home {
+		return g.services.moveHome(ctx, u, was.Home)
+	}
+	units, err := g.services.of(ctx, u, func(process) bool { return u.GID != was.GID })
+	for _, unit := range units {
+		err = errors.Join(err, g.host.Units.Restart(ctx, unit))
+	}
+	return err
+}
+
+// lackingGroups names the services whose processes lack a listed group of their account, such as those that the pool does not list.
+func lackingGroups(p *prove.Round) (all []string) {
+	db, err := accounts.NewReader(p.Host).Load()
+	if err != nil {
+		return nil // The proof has failed for it.
+	}
+	for _, want := range p.State.Pool.GetUsers() {
+		if u, exists := db.User(want.Name); exists && len(want.Groups) > 0 {
+			units, _ := unitsOf(p.Host, u, lacksOneOf(db, want.Groups))
+			all = append(all, units...)
+		}
+	}
+	return all
+}
