@@ -92,6 +92,31 @@ func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	}
 }
 
+func TestOverloadedMachineDegradesNoPeer(t *testing.T) {
+	const proven, failed = provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_FAILED
+	now := epoch.Add(10 * time.Minute)
+	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(-d)) }
+	for name, tt := range map[string]struct {
+		own                provisionrv1.ProofState
+		ownFor, objectsFor time.Duration
+		degraded           bool
+	}{
+		"one probe is lost":                {proven, time.Minute, time.Second, false},
+		"the observer misses its own name": {failed, time.Minute, time.Minute, false},
+		"the observer has just recovered":  {proven, time.Second, time.Minute, false},
+		"a sound observer keeps objecting": {proven, time.Minute, time.Minute, true},
+	} {
+		s := changedScene(func(*provisionrv1.Pool) {}).
+			machine(1, provisionrv1.Phase_PHASE_READY, nil).machine(2, provisionrv1.Phase_PHASE_READY, nil).proof(2, 2, proven)
+		s.tx.Put(&provisionrv1.Proof{Machine: "m-web-1", Observer: "m-web-1", Assumption: "dns.forward", State: tt.own, At: ago(tt.ownFor)})
+		s.tx.Put(&provisionrv1.Proof{Machine: "m-web-2", Observer: "m-web-1", Assumption: "peer.dns", State: failed, At: ago(tt.objectsFor)})
+		got := s.plan(t, now)
+		if slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, "move m-web-2 to degraded") }) != tt.degraded {
+			t.Errorf("%s: got %q, want web-2 degraded to be %v", name, got, tt.degraded)
+		}
+	}
+}
+
 // replacements counts the actions that give a reason, in a pool of three machines that have served since the epoch.
 func replacements(t *testing.T, s *scene, reason string) (n int) {
 	t.Helper()

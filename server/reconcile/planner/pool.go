@@ -55,13 +55,14 @@ func (p *planner) trackWitnesses(b *budget) {
 	for _, s := range b.stale {
 		var now witness
 		if m := b.holders[s.row.GetHolder()]; p.live(m) {
-			now = witness{m.GetMetadata().GetName(), m.GetStatus().GetAgent().GetPoolGeneration()}
+			now = witness{id: m.GetMetadata().GetName(), generation: m.GetStatus().GetAgent().GetPoolGeneration()}
+			now.resolves, _ = p.resolvesItself(now.id)
 		}
 		switch before := s.witness; {
 		case now.id != before.id:
 			p.countWitness(b, before, -1)
 			p.countWitness(b, now, 1)
-		case now.generation != before.generation: // See expectsOtherRules.
+		case now.generation != before.generation, !now.resolves.Equal(before.resolves): // See expectsOtherRules and mayBeOverloaded.
 			p.markSubjects(b, now, func(proof *provisionrv1.Proof) bool { return poolview.Objection(proof, nil) != nil })
 		}
 		s.witness = now

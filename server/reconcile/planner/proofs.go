@@ -50,6 +50,7 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 		case !p.live(peer):
 		case o.bad == nil:
 			return proven, nil
+		case m.GetStatus().GetPhase() == ready && p.mayBeOverloaded(o):
 		case objection == nil && !p.missedAgent(id, o.bad) && !p.predatesRules(m, o.bad):
 			objection = o.bad
 			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
@@ -66,6 +67,28 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 		return refuted, objection
 	}
 	return waiting, notYet("no peer has proven it yet")
+}
+
+// peerDoubt is how long a peer's objection must last to take a machine out of service. The peer tries several times meanwhile.
+const peerDoubt = 10 * time.Second
+
+// mayBeOverloaded reports whether an objection may only mean that the peer is too busy to hear answers in time. Under a short load, its
+// next attempts succeed. Under a lasting one, it also misses the answers for its own names.
+func (p *planner) mayBeOverloaded(o opinion) bool {
+	since, ok := p.resolvesItself(o.observer)
+	return !ok || !p.due(later(since, o.bad.GetSince().AsTime()).Add(peerDoubt))
+}
+
+// resolvesItself reports whether no proof of a machine's own names fails, and since when.
+func (p *planner) resolvesItself(id string) (since time.Time, ok bool) {
+	for _, name := range []string{"dns.forward", "dns.reverse"} {
+		proof := p.Snapshot.Proof(id, name, id)
+		if proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED {
+			return time.Time{}, false
+		}
+		since = later(since, proof.GetAt().AsTime())
+	}
+	return since, true
 }
 
 // missedAgent reports whether a peer's objection may only mean that the machine's agent, which answers peers, was not running. After

@@ -49,6 +49,8 @@ type witness struct {
 	id string
 	// generation is the one that its agent runs.
 	generation uint64
+	// resolves is the time of [planner.resolvesItself].
+	resolves time.Time
 }
 
 func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
