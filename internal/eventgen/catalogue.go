@@ -111,7 +111,7 @@ var catalogue = []group{
 		{"HoldExpired", warning, "A hold has run out, and repairs resume.", "If the work goes on, hold the machine again."},
 		{"DownForMaintenance", normal, "A machine became degraded or unreachable while it was held, or in the turn of a run.", ""},
 		{"RebootBegun", normal, "A machine is being told to reboot.", ""},
-		{"RebootDelayed", warning, "A machine's agent postponed the reboot, or could not be asked.",
+		{"RebootDelayed", warning, "A machine still runs after several requests to reboot it have failed.",
 			"If it lasts, remove the cause in the message."},
 		{"RebootDone", normal, "The machine has booted again.", ""},
 		{"RebootOverdue", warning, "The machine did not reboot by its deadline.", "`provisionr console NAME` shows its boot console."},

@@ -69,7 +69,7 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
-			Message: "the agent has postponed the reboot: " + err.Error(),
+			Message: "the agent has not accepted the reboot, and is asked again: " + err.Error(),
 		}}
 	}
 	return result{}

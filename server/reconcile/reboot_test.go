@@ -6,7 +6,10 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	"github.com/provisionr/provisionr/internal/errs"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -95,4 +98,37 @@ func TestRebootThatDoesNotHappen(t *testing.T) {
 			t.Errorf("%d reboots were begun: web-1 is not asked for another so soon, and web-2 once", n)
 		}
 	})
+}
+
+// mute agents never answer a request to reboot, whether they obey it or not.
+type mute struct {
+	reconcile.Agents
+	obey bool
+}
+
+func (m mute) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	if ask.GetReboot() == nil {
+		return m.Agents.Ask(ctx, id, ask)
+	}
+	if m.obey {
+		_, _ = m.Agents.Ask(ctx, id, ask)
+	}
+	return nil, errs.New(errs.Timeout, "no answer")
+}
+
+func TestRebootIsDelayedOnlyIfTheMachineStaysUp(t *testing.T) {
+	for obey, want := range map[bool]int{true: 0, false: 1} {
+		inWorld(t, func(ctx context.Context, w *world) {
+			w.Loop = func(c *reconcile.Config) { c.Agents = mute{w.World, obey} }
+			w.Keep(ctx, nil)
+			w.Pool("web", 1, func(s *provisionrv1.PoolSpec) { s.OsPolicy = &provisionrv1.OsPolicy{Reboot: "coordinated"} })
+			w.Until("it is ready", w.Ready("web", 1))
+			w.SetReboots(reconciletest.Reboots{Required: func(string, int) string { return "a new kernel" }, Takes: 20 * time.Second})
+			w.Until("it is asked", func(*state.Snapshot) bool { return w.events("RebootBegun") == 1 })
+			time.Sleep(5 * time.Minute)
+			if got := w.events("RebootDelayed"); got != want {
+				t.Errorf("with an agent that obeys (%v): got %d warnings, want %d", obey, got, want)
+			}
+		})
+	}
 }

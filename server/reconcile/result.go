@@ -173,7 +173,12 @@ func (t *term) scheduleRetry(r result) {
 	base, limit := retryBounds(r.err)
 	wait := max(provider.AfterOf(r.err), planner.Backoff(failures, base, limit))
 	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
-	if r.event != nil && failures == 1 {
+	tellAt := 1
+	if a.Op == planner.Reboot {
+		// A machine that goes down loses a request or its answer. Only one that stays connected in the same boot is asked again.
+		tellAt = showAfterFailures
+	}
+	if r.event != nil && failures == tellAt {
 		t.queueEvent(r.event)
 	}
 	if errs.Is(r.err, errs.Conflict) || errs.Is(r.err, errs.NotFound) || errors.Is(r.err, context.Canceled) {
@@ -195,7 +200,7 @@ func retryBounds(err error) (base, limit time.Duration) {
 	return 200 * time.Millisecond, 30 * time.Second
 }
 
-// showAfterFailures is how many Resolve calls must fail in a row before a machine's status shows the error. That takes a few seconds.
+// showAfterFailures is how many Resolve or Reboot calls must fail in a row before users see the error. That takes a few seconds.
 const showAfterFailures = 5
 
 // recordObstacle stores why machines cannot be launched, for their status. A transient error does not replace an earlier one, because its text may
