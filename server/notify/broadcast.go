@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
 	"strings"
 	"sync"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -22,20 +26,26 @@ func each[R any](targets []Target, send func(Target) R) []R {
 	return results
 }
 
-// broadcast sends a notice to every target, and returns the errors of those that never accepted it.
-func (w *Warner) broadcast(ctx context.Context, key string, n Notice) error {
-	return errors.Join(each(w.Targets, func(t Target) error { return w.send(ctx, t, key, n) })...)
+// broadcast sends a notice to some targets, and returns the errors of those that never accepted it.
+func (w *Warner) broadcast(ctx context.Context, targets []Target, key string, n Notice) error {
+	return errors.Join(each(targets, func(t Target) error { return w.send(ctx, t, key, n) })...)
 }
 
-// TellOfRun sends a message of a workflow run to every target. The events leave the text out: it may quote the run's output, which
-// not every user may read.
-func (w *Warner) TellOfRun(ctx context.Context, run, text string) error {
+// TellOfRun sends a message of a workflow run to every target that has not accepted one with that id, from any leader. The events leave
+// the text out: it may quote the run's output, which not every user may read.
+func (w *Warner) TellOfRun(ctx context.Context, run, id, text string) error {
 	subject, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if !strings.HasPrefix(subject, "run "+run+" ") {
 		subject = "run " + run + ": " + subject
 	}
 	n := Notice{Workflow: w.Store.Read().Run(run).GetWorkflow(), Run: run, Subject: strings.TrimRight(subject, ": "), Message: text}
-	return w.broadcast(ctx, "a message of run "+run, n)
+	key, untold := fmt.Sprintf("message %08x of run %s", crc32.ChecksumIEEE([]byte(id)), run), slices.Clone(w.Targets)
+	for e := range w.Store.Read().Events(0) {
+		if target, k := delivery.Recorded(e); k == key && e.GetReason() == delivery.Sent {
+			untold = slices.DeleteFunc(untold, func(t Target) bool { return t.String() == target })
+		}
+	}
+	return w.broadcast(ctx, untold, key, n)
 }
 
 // Test sends a test notice to every target, once. A success is recorded, which ends the target's failure; the caller sees the others.

@@ -198,16 +198,29 @@ func TestBroadcastRetriesEachTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dead, flaky := &target{failing: attempts}, &target{failing: 2}
 		w := &Warner{Sender: sender(state.New()), Targets: distinguish([]Target{dead, flaky})}
-		if err := w.TellOfRun(t.Context(), "flow-1", "hello"); err == nil || flaky.told != 1 {
+		if err := w.TellOfRun(t.Context(), "flow-1", "tell", "hello"); err == nil || flaky.told != 1 {
 			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.told)
 		}
 		got := delivery.FailingTargets(w.Store.Read().Events(0), time.Now())
-		if len(got) != 1 || got[0].Latest != "a message of run flow-1; not delivered: away" || len(w.targetWarnings(time.Now())) != 1 {
+		if len(got) != 1 || !strings.HasSuffix(got[0].Latest, "of run flow-1; not delivered: away") || len(w.targetWarnings(time.Now())) != 1 {
 			t.Errorf("got the failing targets %v, want the dead one", got)
 		}
 		w.Test(t.Context(), "s1", "ann")
 		if got := delivery.FailingTargets(w.Store.Read().Events(0), time.Now()); len(got) != 0 {
 			t.Errorf("%v still fails after a successful test", got)
+		}
+	})
+}
+
+func TestNextLeaderTellsOfARunOnlyWhoHasNotHeard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, up, late := state.New(), &target{}, &target{failing: attempts}
+		for _, id := range []string{"first", "first", "first", "second"} {
+			leader := &Warner{Sender: sender(store), Targets: distinguish([]Target{up, late})}
+			_ = leader.TellOfRun(t.Context(), "flow-1", id, "run flow-1 needs approval")
+		}
+		if up.told != 2 || late.told != 2 {
+			t.Errorf("got %d and %d notices of two approvals", up.told, late.told)
 		}
 	})
 }

@@ -117,7 +117,7 @@ func (w *Warner) Raise(ctx context.Context, reason, message string) {
 	}
 	w.Logger.Warn("the cluster needs attention", "reason", reason, "message", message)
 	if err := w.commitEvent(ctx, &provisionrv1.Event{Reason: reason, Message: message, Warning: true}); err == nil {
-		_ = w.broadcast(ctx, reason, Notice{Subject: reason, Message: message}) // Each failure is an event.
+		_ = w.broadcast(ctx, w.Targets, reason, Notice{Subject: reason, Message: message}) // Each failure is an event.
 	} else if ctx.Err() == nil {
 		w.Logger.Warn("cannot record a warning", "reason", reason, "err", err)
 	}

@@ -32,7 +32,7 @@ func TestStalledNotificationIsRetried(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		w := &Warner{Sender: sender(state.New()), Targets: []Target{&stallingTarget{}}}
-		if err := w.TellOfRun(ctx, "flow-1", "hello"); err != nil {
+		if err := w.TellOfRun(ctx, "flow-1", "tell", "hello"); err != nil {
 			t.Error(err)
 		}
 	})

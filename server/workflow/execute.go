@@ -63,11 +63,11 @@ func persist(ctx context.Context, call func() error) error {
 	}
 }
 
-// notify sends a message to the notification targets. A new leader may send it again.
+// notify sends a message to the notification targets.
 type notify string
 
 func (n notify) execute(ctx context.Context, x *executor) outcome {
-	out := outcomeOf(x.Notify(ctx, x.run.GetMetadata().GetName(), string(n)))
+	out := outcomeOf(x.Notify(ctx, x.run.GetMetadata().GetName(), x.key, string(n)))
 	out.output = clip(string(n))
 	return out
 }

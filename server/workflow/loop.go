@@ -56,8 +56,8 @@ type Config struct {
 	Logs         Logs
 	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
-	// Notify sends a message of a run to every notification target, and records the results.
-	Notify func(ctx context.Context, run, text string) error
+	// Notify sends a message of a run to every notification target that has not had one with that id, and records the results.
+	Notify func(ctx context.Context, run, id, text string) error
 	// Transport carries the requests of call and rundeck steps. Default: one that never repeats a request.
 	Transport http.RoundTripper
 	Logger    *slog.Logger

@@ -95,7 +95,7 @@ func (w *world) lead() {
 				return err
 			})
 		},
-		Notify: func(_ context.Context, _, text string) error {
+		Notify: func(_ context.Context, _, _, text string) error {
 			w.locked(func() { w.notices = append(w.notices, text) })
 			return nil
 		},
