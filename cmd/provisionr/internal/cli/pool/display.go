@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -96,7 +97,7 @@ func (d *display) newWaits(now scene) (lines []string) {
 		waits := waitsFor(r)
 		tell(waits, strings.FieldsFunc(waits, unicode.IsDigit))
 		for _, m := range r.GetMachines() {
-			if comesUp(m) {
+			if comesUp(m) && !predates(m.GetFailure(), r) {
 				tell(awaitedText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
 			}
 		}
@@ -109,7 +110,7 @@ func liveWaits(now scene) (lines []string) {
 	for _, r := range now.rollouts {
 		if waits := waitsFor(r); waits != "" {
 			lines = append(lines, render.Clean(waits))
-		} else if i := slices.IndexFunc(r.GetMachines(), comesUp); i >= 0 {
+		} else if i := slices.IndexFunc(r.GetMachines(), comesUp); i >= 0 && !predates(r.GetMachines()[i].GetFailure(), r) {
 			lines = append(lines, render.Clean(awaitedText(r.GetMachines()[i])))
 		}
 	}
@@ -124,6 +125,21 @@ func blocked(f *provisionrv1.Failure) bool {
 	return f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 }
 
+// predates reports whether a failure is left from before a rollout that may correct it. Its cause would read as the rollout's result.
+func predates(f *provisionrv1.Failure, r *provisionrv1.RolloutStatus) bool {
+	earlier := f.GetGeneration() != 0 && f.GetGeneration() < r.GetGeneration()
+	return earlier && f.GetSince().AsTime().Before(r.GetSince().AsTime())
+}
+
+// earlierFailure returns what to show instead of a machine's failure that [predates] its rollout, or "".
+func (s scene) earlierFailure(m *provisionrv1.Machine) string {
+	f, r := m.GetStatus().GetFailure(), s.rollout(m.GetSpec().GetPool())
+	if !predates(f, r) {
+		return ""
+	}
+	return fmt.Sprintf("last checked with generation %d; generation %d has no result yet", f.GetGeneration(), r.GetGeneration())
+}
+
 // failures returns what fails now. A machine that still has time to come up is waited for instead.
 func (s scene) failures() (all []progress.Failure) {
 	lines := s.rolloutLines()
@@ -133,7 +149,7 @@ func (s scene) failures() (all []progress.Failure) {
 		if line := lines[id]; text == "" && line.GetState() == "failing" {
 			text = rolloutMessage(line)
 		}
-		if text != "" && !comesUp(lines[id]) {
+		if text != "" && !comesUp(lines[id]) && s.earlierFailure(m) == "" {
 			all = append(all, progress.Failure{ID: id, Machine: findings.Name(m), Text: text})
 		}
 	}
@@ -168,18 +184,19 @@ func liveTable(now scene, folded bool) *render.Table {
 		}
 		return cell
 	}
+	message := func(m *provisionrv1.Machine) string { return cmp.Or(now.earlierFailure(m), render.MachineMessage(m)) }
 	if !folded {
 		t := &render.Table{Header: []string{"MACHINE", "STATE", "FOR", "ADDRESS", "MESSAGE"}}
 		for _, g := range fold.Last(fold.Alike(now.machines, findings.Name, nil, false), func(m *provisionrv1.Machine) bool {
 			return len(now.machines) > fold.Few && state(m).Style != render.Green && state(m).Style != render.Plain
 		}) {
 			m := g.Items[0]
-			t.Add(findings.Name(m), state(m), render.Age(m.GetStatus().GetSince()), render.OrDash(m.GetStatus().GetAddress()), render.MachineMessage(m))
+			t.Add(findings.Name(m), state(m), render.Age(m.GetStatus().GetSince()), render.OrDash(m.GetStatus().GetAddress()), message(m))
 		}
 		return t
 	}
 	groups := fold.Alike(now.machines, findings.Name, func(m *provisionrv1.Machine) string {
-		return state(m).Text + " " + findings.Line(findings.FailureOf(m))
+		return state(m).Text + " " + cmp.Or(now.earlierFailure(m), findings.Line(findings.FailureOf(m)))
 	}, true)
 	rank := func(g fold.Group[*provisionrv1.Machine]) string {
 		return fmt.Sprintf("%02d %s", g.Items[0].GetStatus().GetPhase(), state(g.Items[0]).Text)
@@ -187,7 +204,7 @@ func liveTable(now scene, folded bool) *render.Table {
 	slices.SortStableFunc(groups, func(a, b fold.Group[*provisionrv1.Machine]) int { return strings.Compare(rank(a), rank(b)) })
 	t := &render.Table{Header: []string{"COUNT", "STATE", "MACHINES", "MESSAGE"}}
 	for _, g := range fold.Last(groups, fails) {
-		t.Add(render.Decimal(len(g.Items)), state(g.Items[0]), fold.Brief(g.Names, 3), g.Say(render.MachineMessage))
+		t.Add(render.Decimal(len(g.Items)), state(g.Items[0]), fold.Brief(g.Names, 3), g.Say(message))
 	}
 	return t
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -33,6 +35,27 @@ func TestLinesOnlyWhenSomethingChanges(t *testing.T) {
 	d.meter.Close()
 	if got := out.String(); got != "web-1 ready\nwaiting\n" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestCorrectionDoesNotShowThePreviousFailure(t *testing.T) {
+	for name, tt := range map[string]struct {
+		generation uint64
+		since      int64
+		shown      bool
+	}{"before the correction": {2, 10, false}, "with the correction too": {3, 10, true}, "while it waits for its wave": {2, 30, true}} {
+		f := &provisionrv1.Failure{Cause: "a typo", Generation: tt.generation, Since: &timestamppb.Timestamp{Seconds: tt.since}}
+		now := scene{machines: machines(1, provisionrv1.Phase_PHASE_DEGRADED), rollouts: []*provisionrv1.RolloutStatus{{
+			Pool: "web", Generation: 3, Since: &timestamppb.Timestamp{Seconds: 20}, State: "waiting", Reason: "web-1 fails: a typo",
+			Failure:  &provisionrv1.SlotFailure{Slot: "web-1", Failure: f},
+			Machines: []*provisionrv1.RolloutMachine{{Id: "m-0", Machine: "web-1", State: "failing", Failure: f}},
+		}}}
+		now.machines[0].Status.Failure = f
+		for _, part := range []any{new(steps).newLines(now), now.failures(), liveWaits(now), liveTable(now, false), liveTable(now, true)} {
+			if got := fmt.Sprint(part); strings.Contains(got, "a typo") != tt.shown {
+				t.Errorf("a failure %s: got %s", name, got)
+			}
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -46,7 +47,7 @@ func (w *steps) newLines(now scene) []string {
 
 func (w *steps) newPhases(now scene) (out []string) {
 	for _, m := range now.machines {
-		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), render.OwnMessage(m)
+		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), cmp.Or(now.earlierFailure(m), render.OwnMessage(m))
 		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
 		if w.phases[id] == phase && !news {
 			continue
@@ -83,7 +84,7 @@ func (w *steps) newTurns(now scene) (out []string) {
 				}
 			}
 			what := awaited{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
-			if isAwaited(m) && what != w.awaited[m.GetId()] {
+			if isAwaited(m) && !predates(m.GetFailure(), r) && what != w.awaited[m.GetId()] {
 				w.awaited[m.GetId()] = what
 				out = append(out, awaitedText(m))
 			}
@@ -116,7 +117,8 @@ func awaitedText(m *provisionrv1.RolloutMachine) string {
 
 // waitsFor describes what blocks a rollout and the command that unblocks it, or returns "".
 func waitsFor(r *provisionrv1.RolloutStatus) string {
-	if r.GetState() != "waiting" && r.GetState() != "paused" {
+	waiting := r.GetState() == "waiting" && !predates(r.GetFailure().GetFailure(), r)
+	if !waiting && r.GetState() != "paused" {
 		return ""
 	}
 	line := fmt.Sprintf("pool %s is %s: %s", r.GetPool(), r.GetState(), render.Short(r.GetReason(), 200))
