@@ -112,6 +112,8 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 		return f.Name() == "keep_size"
 	case "Network":
 		return f.Name() == "written" || f.Name() == "host_routes"
+	case "Vpn":
+		return f.Name() == "held"
 	case "VpnPeer":
 		return f.Name() == "address"
 	case "Provider", "Workflow":

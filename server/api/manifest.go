@@ -184,6 +184,9 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 		if n := o.GetNetwork(); n != nil {
 			n.Written, n.HostRoutes = nil, false
 		}
+		if v := o.GetVpn(); v != nil {
+			v.Held = nil
+		}
 		if p := o.GetVpnPeer(); p != nil {
 			p.Address = ""
 		}

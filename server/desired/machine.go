@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/metadata"
@@ -37,6 +38,9 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 		SharedKernel:   v.s.Provider(spec.GetProvider()).GetSpec().GetLocal() != nil,
 		GrownDisks:     state.GrownDisks(pool, m),
 		Vpn:            v.vpnMember(m, pool),
+	}
+	if held := pool.GetRollout().GetHeldDomains(); len(held) > 0 {
+		c.Zones = slices.DeleteFunc(slices.Clone(c.Zones), func(origin string) bool { return slices.Contains(held, origin) })
 	}
 	_, c.Domain, _ = strings.Cut(c.Fqdn, ".")
 	if len(c.NtpServers) == 0 && len(c.NtpPools) == 0 {

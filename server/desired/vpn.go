@@ -66,7 +66,7 @@ var usualMTU = map[string]uint32{"gce": 1460, "openstack": 1442, "hetzner": 1450
 // their interfaces, but servers know only the manifest and the cloud.
 func VpnPeerMTU(s *state.Snapshot, vpn string) uint32 {
 	const overhead, least = 80, 1280 // of WireGuard over IPv6, and what IPv6 needs
-	mtu := cmp.Or(s.Vpn(vpn).GetSpec().GetMtu(), state.DefaultVpnMTU)
+	mtu := cmp.Or(s.VpnInForce(vpn).GetSpec().GetMtu(), state.DefaultVpnMTU)
 	for m := range s.VpnMachines(vpn) {
 		kind := spec.ProviderKind(s.Provider(m.GetSpec().GetProvider()))
 		if outer := cmp.Or(s.PoolOf(m).GetSpec().GetNetworking().GetMtu(), usualMTU[kind]); outer > 0 {
@@ -79,7 +79,7 @@ func VpnPeerMTU(s *state.Snapshot, vpn string) uint32 {
 // vpnMember returns a machine's VPN settings, or nil if its pool has no VPN.
 func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.VpnMember {
 	p := pool.GetSpec().GetVpn()
-	vpn := v.s.Vpn(p.GetName())
+	vpn := v.s.VpnInForce(p.GetName())
 	if vpn == nil {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (v *view) vpnNodes(name string) *vpnNodes {
 
 // gather lists the nodes of a VPN that have a key and an address.
 func (v *view) gather(name string) *vpnNodes {
-	all := &vpnNodes{vpn: v.s.Vpn(name)}
+	all := &vpnNodes{vpn: v.s.VpnInForce(name)}
 	machines := slices.SortedFunc(v.s.VpnMachines(name), func(a, b *provisionrv1.Machine) int {
 		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
 			cmp.Compare(a.GetMetadata().GetName(), b.GetMetadata().GetName()))
@@ -176,7 +176,7 @@ func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
 		Gateway: p.GetGateway(), Relay: p.GetRelay() && !p.GetBehindNat(), BehindNat: p.GetBehindNat(),
 	}
 	if addrs := dnszone.Addresses(v.s, m); len(addrs) > 0 && !node.BehindNat {
-		port := cmp.Or(v.s.Vpn(p.GetName()).GetSpec().GetPort(), state.DefaultVpnPort)
+		port := cmp.Or(v.s.VpnInForce(p.GetName()).GetSpec().GetPort(), state.DefaultVpnPort)
 		node.Endpoint = net.JoinHostPort(addrs[0].String(), strconv.FormatUint(uint64(port), 10))
 	}
 	return node

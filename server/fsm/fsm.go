@@ -134,7 +134,9 @@ func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
 		return *first
 	}
 	err := a.command(r.GetCommand())
-	if err != nil && !a.keep {
+	if err == nil {
+		a.releaseHeld(r.GetCommand())
+	} else if !a.keep {
 		tx.Abort()
 		tx = f.store.Begin()
 		a = newApplier(tx, index, sub, r)

@@ -27,7 +27,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	r := &provisionrv1.Rollout{Settled: generation, Members: pool.GetSpec().GetSize(), Since: a.now}
 	pool.Rollout = r
 	if present != nil {
-		r.Paused = present.GetRollout().GetPaused()
+		r.Paused, r.HeldDomains = present.GetRollout().GetPaused(), present.GetRollout().GetHeldDomains()
 		a.recordRevision(present)
 		serves := a.serves(name)
 		if serves || a.holdsEmpty(present, next) {

@@ -53,6 +53,7 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	if err := a.claimRecords(present, zone); err != nil {
 		return err
 	}
+	a.holdDomain(domain)
 	// Storing the zone registers its records' names, so a clash with a name server is detected below.
 	a.Put(zone)
 	for m := range a.Members() {

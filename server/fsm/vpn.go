@@ -35,7 +35,9 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	if err := rules.KeepsVpnAddresses(&a.Snapshot, present, prefix); err != nil {
 		return err
 	}
-	a.Put(&provisionrv1.Vpn{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()})
+	a.Put(&provisionrv1.Vpn{
+		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Held: a.heldSpec(present, wanted),
+	})
 	a.changed(what, "Vpn", name, "")
 	a.admitWaiting(name)
 	return nil

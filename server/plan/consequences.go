@@ -82,7 +82,8 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 	describeMoves(future, then, movers, c)
 	describeProviders(future, after, c)
 	if respecified && future.Paused(then) {
-		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, but its DNS names change at once")
+		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
+			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
 	}
 	describeDiskSizes(snapshot, before, after, staying, c)
 	if n := countUnkeptDisks(after, have); n > 0 {

@@ -141,21 +141,23 @@ func (n *neighbours) describe(c *provisionrv1.Change, turnover bool) {
 	case "Pool":
 		n.changePool(c, turnover)
 	case "Network":
-		n.changeShared(c, n.within(c.Name))
+		n.changeNetwork(c)
 		n.changeOrigins(c)
 	case "Vpn":
-		n.changeShared(c, func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == c.Name })
+		n.changeVpn(c)
 		n.changeOrigins(c)
 	case "VpnPeer":
 		n.changePeers(c, n.before.VpnPeer(c.Name).GetSpec().GetVpn(), n.after.VpnPeer(c.Name).GetSpec().GetVpn())
 	case "Zone":
 		n.changeOrigins(c)
+		n.changeZone(c)
 	}
 }
 
 func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
 	was, is := n.before.Pool(c.Name).GetSpec(), n.after.Pool(c.Name).GetSpec()
 	n.compare(c, c.Name)
+	n.enterZone(c)
 	target, roles := "", slices.Concat(missing(was.GetRoles(), is.GetRoles(), itself), missing(is.GetRoles(), was.GetRoles(), itself))
 	if turnover || was == nil {
 		target, roles = c.Name, slices.Concat(is.GetRoles(), missing(was.GetRoles(), is.GetRoles(), itself))
@@ -163,7 +165,7 @@ func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
 	for _, u := range n.usesOf(target, roles) {
 		n.compare(c, u.pool)
 		if u.follows != "" && n.before.Pool(u.pool) != nil {
-			c.Effects = append(c.Effects, n.line(c, u.pool, u.follows))
+			n.atOnce(c, u.pool, u.follows)
 		}
 	}
 	if turnover || !proto.Equal(was.GetVpn(), is.GetVpn()) {
@@ -201,19 +203,17 @@ func (n *neighbours) getsSettings(pool string) bool {
 		n.before.CurrentRevision(n.before.Pool(pool)), n.after.CurrentRevision(n.after.Pool(pool)))) > 0
 }
 
-// changeShared describes a change of a network or VPN to the pools in it.
-func (n *neighbours) changeShared(c *provisionrv1.Change, within func(*provisionrv1.Pool) bool) {
+// changeNetwork describes a change of a network to the pools in it.
+func (n *neighbours) changeNetwork(c *provisionrv1.Change) {
 	// The other fields of a network reach machines as a generation, or only at their launch.
-	atOnce := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool {
-		return f.GetPath() == "spec.cidr" || c.Kind == "Vpn" && strings.HasPrefix(f.GetPath(), "spec.")
-	})
-	for _, pool := range n.existing(within) {
+	atOnce := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return f.GetPath() == "spec.cidr" })
+	for _, pool := range n.existing(n.within(c.Name)) {
 		n.compare(c, pool)
-		switch generation := n.after.Pool(pool).GetMetadata().GetGeneration(); {
-		case c.Kind == "Network" && n.getsSettings(pool):
+		if generation := n.after.Pool(pool).GetMetadata().GetGeneration(); n.getsSettings(pool) {
 			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as generation %d", generation)))
-		case atOnce:
-			c.Effects = append(c.Effects, n.line(c, pool, "the new settings apply at once, without a first wave or approval"))
+		}
+		if atOnce {
+			n.atOnce(c, pool, "the new range applies at once, without a first wave or approval")
 		}
 	}
 }
@@ -225,7 +225,7 @@ func (n *neighbours) changePeers(c *provisionrv1.Change, left, joined string) {
 			continue
 		}
 		for _, pool := range n.existing(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == vpn }) {
-			c.Effects = append(c.Effects, n.line(c, pool, "the peers in vpn "+vpn+" change"))
+			n.atOnce(c, pool, "the peers in vpn "+vpn+" change")
 		}
 	}
 }

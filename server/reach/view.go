@@ -61,7 +61,7 @@ func (v view) firewall() (firewall.Firewall, firewall.Own, error) {
 	for _, at := range v.sharers() {
 		own.Servers = append(own.Servers, Servers(v.s, at.Network)...)
 	}
-	if vpn := v.s.Vpn(v.pool.GetSpec().GetVpn().GetName()); vpn != nil {
+	if vpn := v.s.VpnInForce(v.pool.GetSpec().GetVpn().GetName()); vpn != nil {
 		own.VPN = uint16(cmp.Or(vpn.GetSpec().GetPort(), state.DefaultVpnPort))
 	}
 	own.Copy = slices.ContainsFunc(v.places, func(at state.Place) bool { return at.Provider != v.here.Provider }) &&

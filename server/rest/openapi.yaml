@@ -13593,6 +13593,11 @@ components:
         halted:
           description: Why the rollout of the current generation is halted. Empty if it is not.
           type: string
+        heldDomains:
+          description: The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+          items:
+            type: string
+          type: array
         members:
           description: The target number of machines for the current step of a resize.
           format: int64
@@ -13629,6 +13634,7 @@ components:
         - failed
         - away
         - top
+        - heldDomains
       type: object
     RolloutInput:
       additionalProperties: false
@@ -13672,6 +13678,13 @@ components:
           description: Why the rollout of the current generation is halted. Empty if it is not.
           type:
             - string
+            - "null"
+        heldDomains:
+          description: The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+          items:
+            type: string
+          type:
+            - array
             - "null"
         members:
           description: The target number of machines for the current step of a resize.
@@ -17150,6 +17163,9 @@ components:
         apiVersion:
           description: Always provisionr/v1.
           type: string
+        held:
+          $ref: '#/components/schemas/VpnSpec'
+          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
         kind:
           description: Always Vpn.
           type: string
@@ -17175,6 +17191,11 @@ components:
               type: string
             - type: "null"
           description: Always provisionr/v1.
+        held:
+          anyOf:
+            - $ref: '#/components/schemas/VpnSpecInput'
+            - type: "null"
+          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
         kind:
           anyOf:
             - enum:

@@ -60,6 +60,8 @@ const (
 	LevelReclaims = 6
 	// LevelOrigins stores where a pool was applied from, and lets an object with an empty version be created, but not overwritten.
 	LevelOrigins = 6
+	// LevelPauses keeps a VPN's new settings, and new zones, from the machines of a paused pool.
+	LevelPauses = 7
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

@@ -1,8 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"net/netip"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/port"
@@ -13,6 +15,37 @@ import (
 // Vpn returns the WireGuard network, or nil.
 func (s *Snapshot) Vpn(name string) *provisionrv1.Vpn {
 	return get[*provisionrv1.Vpn](s, TableVpns, key(name))
+}
+
+// VpnInForce returns a VPN with the spec that its machines have, or nil. One pool's pause holds it for all, because both ends of a tunnel
+// must agree. It does not hold what new machines need to be reached: the range, added networks and a higher mesh limit.
+func (s *Snapshot) VpnInForce(name string) *provisionrv1.Vpn {
+	vpn := s.Vpn(name)
+	if vpn.GetHeld() == nil {
+		return vpn
+	}
+	spec, wanted := ShallowCopy(vpn.GetHeld()), vpn.GetSpec()
+	spec.Cidr = wanted.GetCidr()
+	for _, network := range wanted.GetNetworks() {
+		if !slices.Contains(spec.Networks, network) {
+			spec.Networks = append(slices.Clip(spec.Networks), network)
+		}
+	}
+	if cmp.Or(wanted.GetMeshLimit(), DefaultVpnMeshLimit) > cmp.Or(spec.MeshLimit, DefaultVpnMeshLimit) {
+		spec.MeshLimit = wanted.GetMeshLimit()
+	}
+	return &provisionrv1.Vpn{Metadata: vpn.GetMetadata(), Spec: spec}
+}
+
+// PausedIn names the paused pools that are in a VPN, or on their way into or out of it.
+func (s *Snapshot) PausedIn(vpn string) (pools []string) {
+	for p := range s.Pools() {
+		within := p.GetSpec().GetVpn().GetName() == vpn || s.VpnOf(p, nil) == vpn
+		if within && s.Paused(p) && p.GetMetadata().GetDeleted() == nil {
+			pools = append(pools, p.GetMetadata().GetName())
+		}
+	}
+	return pools
 }
 
 // Vpns yields all WireGuard networks by name.

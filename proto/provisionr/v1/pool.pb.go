@@ -477,7 +477,9 @@ type Rollout struct {
 	// The failure that halted the rollout. Unset if an operator did.
 	Failure *Failure `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
-	Wait          *RolloutWait `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *RolloutWait `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
+	// The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+	HeldDomains   []string `protobuf:"bytes,20,rep,name=held_domains,json=heldDomains,proto3" json:"held_domains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -592,6 +594,13 @@ func (x *Rollout) GetFailure() *Failure {
 func (x *Rollout) GetWait() *RolloutWait {
 	if x != nil {
 		return x.Wait
+	}
+	return nil
+}
+
+func (x *Rollout) GetHeldDomains() []string {
+	if x != nil {
+		return x.HeldDomains
 	}
 	return nil
 }
@@ -2678,7 +2687,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12.\n" +
 	"\x02os\x18\x02 \x01(\v2\x1e.provisionr.v1.OperatingSystemR\x02os\x12\"\n" +
 	"\farchitecture\x18\x03 \x01(\tR\farchitecture\x12*\n" +
-	"\x05image\x18\x04 \x01(\v2\x14.provisionr.v1.ImageR\x05image\"\x80\x03\n" +
+	"\x05image\x18\x04 \x01(\v2\x14.provisionr.v1.ImageR\x05image\"\xa9\x03\n" +
 	"\aRollout\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\rR\amembers\x12\x16\n" +
@@ -2692,7 +2701,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x03top\x18\n" +
 	" \x01(\rR\x03top\x126\n" +
 	"\afailure\x18\v \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x124\n" +
-	"\x04wait\x18\f \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04wait\"\xcc\x01\n" +
+	"\x04wait\x18\f \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04wait\x12'\n" +
+	"\fheld_domains\x18\x14 \x03(\tB\x04\xb0\xed\x18\aR\vheldDomains\"\xcc\x01\n" +
 	"\vRolloutWait\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.provisionr.v1.WaitKindR\x04kind\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\tR\x04slot\x12\x18\n" +

@@ -32,7 +32,9 @@ type Vpn struct {
 	// The VPN's name and labels.
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The VPN's addresses and topology.
-	Spec          *VpnSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	Spec *VpnSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
+	Held          *VpnSpec `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,6 +93,13 @@ func (x *Vpn) GetMetadata() *Metadata {
 func (x *Vpn) GetSpec() *VpnSpec {
 	if x != nil {
 		return x.Spec
+	}
+	return nil
+}
+
+func (x *Vpn) GetHeld() *VpnSpec {
+	if x != nil {
+		return x.Held
 	}
 	return nil
 }
@@ -338,7 +347,7 @@ var File_provisionr_v1_vpn_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_vpn_proto_rawDesc = "" +
 	"\n" +
-	"\x17provisionr/v1/vpn.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x18provisionr/v1/meta.proto\"\xcd\x01\n" +
+	"\x17provisionr/v1/vpn.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x18provisionr/v1/meta.proto\"\xff\x01\n" +
 	"\x03Vpn\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -347,7 +356,8 @@ const file_provisionr_v1_vpn_proto_rawDesc = "" +
 	"\xbaH\ar\x05\n" +
 	"\x03VpnR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x122\n" +
-	"\x04spec\x18\x04 \x01(\v2\x16.provisionr.v1.VpnSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\"\xf3\x01\n" +
+	"\x04spec\x18\x04 \x01(\v2\x16.provisionr.v1.VpnSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x120\n" +
+	"\x04held\x18\x05 \x01(\v2\x16.provisionr.v1.VpnSpecB\x04\xb0\xed\x18\aR\x04held\"\xf3\x01\n" +
 	"\aVpnSpec\x12\x1f\n" +
 	"\x04cidr\x18\x01 \x01(\tB\v\xbaH\b\xc8\x01\x01r\x03\xe8\x01\x01R\x04cidr\x12\x1d\n" +
 	"\x04port\x18\x02 \x01(\rB\t\xbaH\x06*\x04\x18\xff\xff\x03R\x04port\x12'\n" +
@@ -396,13 +406,14 @@ var file_provisionr_v1_vpn_proto_goTypes = []any{
 var file_provisionr_v1_vpn_proto_depIdxs = []int32{
 	4, // 0: provisionr.v1.Vpn.metadata:type_name -> provisionr.v1.Metadata
 	1, // 1: provisionr.v1.Vpn.spec:type_name -> provisionr.v1.VpnSpec
-	4, // 2: provisionr.v1.VpnPeer.metadata:type_name -> provisionr.v1.Metadata
-	3, // 3: provisionr.v1.VpnPeer.spec:type_name -> provisionr.v1.VpnPeerSpec
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	1, // 2: provisionr.v1.Vpn.held:type_name -> provisionr.v1.VpnSpec
+	4, // 3: provisionr.v1.VpnPeer.metadata:type_name -> provisionr.v1.Metadata
+	3, // 4: provisionr.v1.VpnPeer.spec:type_name -> provisionr.v1.VpnPeerSpec
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_vpn_proto_init() }
