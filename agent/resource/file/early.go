@@ -64,8 +64,22 @@ func (f *file) needsPackages() bool {
 		return true
 	}
 	text := pkgconf.Text(f.spec)
+	if mayLackTrust(f.spec.Path, text, f.gate.state.Pool) {
+		return true
+	}
 	lacks := func(key []string) bool { return !exists(key[1]) && !comesEarly(key[1], f.gate.state.Pool) }
 	return hook().MatchString(text) || slices.ContainsFunc(keyPath().FindAllStringSubmatch(text, -1), lacks)
+}
+
+// mayLackTrust reports whether a file is a source that only a command or a package of the pool may make usable: one on the machine
+// itself, or one that names no key.
+func mayLackTrust(name, text string, pool *agentv1.PoolComponent) bool {
+	if !slices.Contains([]string{".list", ".sources", ".repo"}, path.Ext(name)) {
+		return false
+	}
+	local := strings.Contains(keyPath().ReplaceAllString(text, ""), "file:")
+	keyring := slices.ContainsFunc(pool.GetPackages(), func(p *agentv1.Package) bool { return strings.Contains(p.Name, "keyring") })
+	return local || !keyPath().MatchString(text) && (keyring || len(pool.GetCommands()) > 0)
 }
 
 // comesEarly reports whether the pool provides a key before packages.

@@ -25,7 +25,9 @@ func TestSettingsOfThePackageManagerComeFirstUnlessTheyNeedPackages(t *testing.T
 		whole("/etc/apt/hook", `DPkg::Post-Invoke {"later";};`),
 		whole("/etc/apt/signed", "deb [signed-by=/etc/apt/key] http://a b c"),
 		whole("/etc/apt/keyless", "Signed-By: /etc/apt/later"),
+		whole("/etc/apt/trusted-by-a-command.list", "deb http://a b c"),
 	)
+	s.Pool.Commands = []*agentv1.Command{{Name: "add-key"}}
 	s.Pool.Downloads = []*agentv1.Download{{Path: "/etc/apt/key"}, {Path: "/opt/tool"}}
 	ordered, err := converge.Order(slices.Concat(pkg.New(s, h), download.New(s, h), file.New(s, h)))
 	if err != nil {
