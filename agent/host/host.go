@@ -58,6 +58,8 @@ type Units interface {
 	Stop(ctx context.Context, name string) error
 	// Restart also lifts the unit's start limit.
 	Restart(ctx context.Context, name string) error
+	// ResetFailed only lifts that limit.
+	ResetFailed(ctx context.Context, name string)
 	// Reload never restarts a unit. It does not wait for the units that systemd passes the reload on to.
 	Reload(ctx context.Context, name string) error
 	// ReloadOrRestart restarts a unit only if it cannot reload.

@@ -204,10 +204,17 @@ func (s *Systemd) Stop(ctx context.Context, name string) error {
 
 // Restart implements Units.
 func (s *Systemd) Restart(ctx context.Context, name string) error {
-	return s.job(ctx, "restart", name, func(c *dbus.Conn, ctx context.Context, name, mode string, done chan<- string) (int, error) {
-		_ = c.ResetFailedUnitContext(ctx, name) // fails for a unit that is not loaded, which has no limit to lift
-		return c.RestartUnitContext(ctx, name, mode, done)
-	})
+	s.ResetFailed(ctx, name)
+	return s.job(ctx, "restart", name, (*dbus.Conn).RestartUnitContext)
+}
+
+// ResetFailed implements Units.
+func (s *Systemd) ResetFailed(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, busTimeout)
+	defer cancel()
+	if conn, err := s.connect(ctx); err == nil {
+		_ = conn.ResetFailedUnitContext(ctx, name) // fails for a unit that is not loaded, which has no limit to lift
+	}
 }
 
 // Reload implements Units.

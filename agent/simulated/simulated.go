@@ -197,6 +197,7 @@ func (none) Stop(context.Context, string) error            { return unsupported(
 func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }
 func (none) Reload(context.Context, string) error          { return unsupported("reload a unit") }
 func (none) ReloadOrRestart(context.Context, string) error { return unsupported("reload a unit") }
+func (none) ResetFailed(context.Context, string)           {}
 func (none) Enable(context.Context, string) error          { return unsupported("enable a unit") }
 func (none) Disable(context.Context, string) error         { return unsupported("disable a unit") }
 func (none) Mask(context.Context, string) error            { return unsupported("mask a unit") }

@@ -159,7 +159,7 @@ var (
 	// complaints match the lines that may be a cause, the most telling kind first.
 	complaints = []*regexp.Regexp{
 		regexp.MustCompile(`^(Caused by|panic): `),
-		regexp.MustCompile(`(?i)\b(unknown|unrecognized|invalid|denied|no such|not found|already in use|syntax error)\b`),
+		regexp.MustCompile(`(?i)\b(unknown|unrecognized|invalid|not valid|denied|no such|not found|already in use|syntax error)\b`),
 		regexp.MustCompile(`(?i)\b(emerg|fatal|crit|critical|alert)\b`),
 		regexp.MustCompile(`(?i)(error|exception)\b`),
 	}

@@ -245,6 +245,13 @@ func (m *Monitor) Restored(name string) {
 	m.tried[name] = nil
 }
 
+// Forgive forgets the crashes of a unit that has failed only with another.
+func (m *Monitor) Forgive(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lifeOf(name).renew(time.Now())
+}
+
 func (m *Monitor) lifeOf(name string) *life {
 	if m.daemons == nil {
 		// Without the file, daemons are learnt again.

@@ -4339,7 +4339,7 @@ components:
           description: The full gRPC method name, or the URL path if authentication failed.
           type: string
         outcome:
-          description: 'The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.'
+          description: 'The result: ok, failed if a command failed on a machine, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.'
           type: string
         person:
           description: The verified address, or else the name and subject, of the person, if the caller signed in through OpenID Connect.
@@ -5288,7 +5288,7 @@ components:
           description: 'The script. It runs with sh -e, or with the interpreter of its #! line.'
           type: string
         runOn:
-          description: 'Run again, although the guard holds, when the script or one of these paths from the pool''s files or downloads changes. Default: run only while the guard does not hold.'
+          description: 'Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default: run only while the guard does not hold.'
           items:
             type: string
           type: array
@@ -5384,7 +5384,7 @@ components:
           maxLength: 65536
           type: string
         runOn:
-          description: 'Run again, although the guard holds, when the script or one of these paths from the pool''s files or downloads changes. Default: run only while the guard does not hold.'
+          description: 'Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default: run only while the guard does not hold.'
           items:
             pattern: ^/.+$
             type: string
@@ -14833,7 +14833,7 @@ components:
           description: Treat content, override, validate, confirm and initialize.command as templates.
           type: boolean
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of the pool's files in it.
+          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of them in it, links and absent paths included, and a link also matches its target.
           items:
             type: string
           type: array
@@ -15085,7 +15085,7 @@ components:
             - boolean
             - "null"
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of the pool's files in it.
+          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of them in it, links and absent paths included, and a link also matches its target.
           items:
             pattern: ^/.+$
             type: string

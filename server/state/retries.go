@@ -9,8 +9,7 @@ const levelRetries = 7
 func (s *Snapshot) Retriable(pool string) (ids []string) {
 	for m := range s.MachinesOf(pool) {
 		agent := m.GetStatus().GetAgent()
-		kind := agent.GetFailure().GetKind()
-		rejects := kind == provisionrv1.FailureKind_FAILURE_KIND_UNIT || kind == provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP
+		rejects := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
 		if rejects && min(agent.GetLevel(), s.FeatureLevel()) >= levelRetries {
 			ids = append(ids, m.GetMetadata().GetName())
 		}

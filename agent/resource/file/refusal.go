@@ -27,7 +27,7 @@ func refusal(subject string, r host.Result, hide mask.Set) error {
 		// The unit could not start with these files, and waiting does not change that.
 		Kind:     agentv1.FailureKind_FAILURE_KIND_UNIT,
 		Cause:    "validate refuses the new files: " + cmp.Or(vitals.Complaint(lines), fmt.Sprintf("exited with status %d", r.Exit)),
-		Evidence: lines,
+		Evidence: vitals.Excerpt(lines),
 		Next:     "the files stay as they are, and running services go on; the agent asks again at least once a minute",
 	}}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/vitals"
 	"github.com/provisionr/provisionr/internal/times"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const (
@@ -24,8 +23,8 @@ const (
 	unconfirmedDir = conffile.StateDir + "/unconfirmed/"
 )
 
-// confirm returns nil once the unit's command says that a reload has taken effect. The unit had the given processes before it.
-func (s *service) confirm(ctx context.Context, d host.Detail, before []string) error {
+// confirm returns nil once the unit's command says that a reload has taken effect. The unit had the given processes when it was asked.
+func (s *service) confirm(ctx context.Context, d host.Detail, asked time.Time, before []string) error {
 	deadline := time.Now().Add(confirmWithin)
 	for {
 		// A signal is delivered before the program has acted on it.
@@ -39,25 +38,28 @@ func (s *service) confirm(ctx context.Context, d host.Detail, before []string) e
 			Path: "sh", Args: []string{"-ec", s.want.Confirm},
 			Env: []string{fmt.Sprint("MAINPID=", u.MainPID), "NEW_PIDS=" + strings.Join(began, " ")},
 		})
-		switch {
-		case err != nil:
-			return s.unconfirmedBy(err.Error(), "")
-		case r.Exit == 0:
+		if err == nil && r.Exit == 0 {
 			return nil
-		case !u.Runs(), time.Now().After(deadline):
-			return s.unconfirmedBy(fmt.Sprintf("confirm exited with status %d", r.Exit), string(r.Stdout)+"\n"+string(r.Stderr))
+		}
+		if err != nil || !u.Runs() || time.Now().After(deadline) {
+			result := cmp.Or(err, fmt.Errorf("confirm exited with status %d", r.Exit))
+			return s.notTaken(s.vitals.ExplainReload(ctx, s.want.Name, d, asked), string(r.Stdout)+"\n"+string(r.Stderr), result.Error())
 		}
 	}
 }
 
-func (s *service) unconfirmedBy(result, output string) error {
+// notTaken words the failure of a reload by the output of its command or, if that is quiet, by the unit's journal.
+func (s *service) notTaken(f *converge.Failure, output, result string) error {
 	lines := strings.FieldsFunc(strings.ToValidUTF8(output, "?"), func(r rune) bool { return r == '\n' })
-	return &converge.Failure{
-		Kind:     agentv1.FailureKind_FAILURE_KIND_UNIT,
-		Cause:    s.want.Name + " has not taken its new files: " + cmp.Or(vitals.Complaint(lines), result),
-		Evidence: append(lines, "(a setting that the program takes only at its start belongs in a file of restartOn)"),
-		Next:     "the service is left running; the agent tries the reload again, at least once a minute",
+	if len(lines) > 0 {
+		f.Evidence = lines
 	}
+	if len(lines) > 0 || vitals.Complains(f.Evidence) {
+		result = vitals.Complaint(f.Evidence)
+	}
+	f.Cause = s.want.Name + " has not taken its new files: " + result
+	f.Evidence = append(vitals.Excerpt(f.Evidence), "(if the files are right but need a restart, name them in restartOn)")
+	return f
 }
 
 // unconfirmed reports whether nothing has confirmed a unit's last reload, and it has not been started since.

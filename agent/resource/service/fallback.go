@@ -13,6 +13,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/agent/vitals"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Prune drops the copies of files that no service will get back. Call it only while the machine is as desired.
@@ -33,6 +35,20 @@ func (s *service) inEffect() (*service, error) {
 func (s *service) saveTrial() error { return s.trial.Save(s.host, s.want.Name) }
 
 func (s *service) onTrial() bool { return s.trial.Open() && len(s.trial.Replaced(s.host)) > 0 }
+
+// diesAtOnce is how soon after a unit got new files a single crash counts as their rejection.
+const diesAtOnce = 5 * time.Second
+
+// failure returns why the unit does not stay up with the files that it has, or nil.
+func (s *service) failure(ctx context.Context, status vitals.Status) *converge.Failure {
+	switch {
+	case status.Loops():
+		return status.Failure
+	case len(status.Down) > 0 && time.Since(s.trial.Given) < diesAtOnce:
+		return s.vitals.Explain(ctx, status.Down[0])
+	}
+	return nil
+}
 
 // suspect reports whether a file is as it was in a failed reload. One that has moved to restartOn may have needed just that.
 func (s *service) suspect() bool {
@@ -74,21 +90,22 @@ func (s *service) took() error {
 
 // fallBack takes the change on trial back, and has the unit run as before.
 func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error {
-	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	status, err := s.vitals.Look(ctx, s.want.Name)
 	// With its earlier records, the unit is not outdated when the change is undone.
 	err = errors.Join(err, s.starts.Put(s.want.Name, s.trial.Started), starts.PutLoaded(s.host, s.want.Name, s.trial.Loaded))
 	if err != nil {
 		return err
 	}
 	why := *failure
+	why.Kind = agentv1.FailureKind_FAILURE_KIND_UNIT // As for validate, servers then leave the machine in service.
 	why.Next = "the service has its last accepted files back; correct the pool or undo the change, or try it again with " +
 		"`provisionr rollout resume " + s.machine.GetPool() + "`"
 	s.pool.Reject(&s.trial, why)
-	s.trial.RestartOwed = d.Invocation != s.trial.Run
+	s.trial.RestartOwed = status.Run != s.trial.Run
 	if err := s.saveTrial(); err != nil {
 		return err
 	}
-	return s.apply(ctx, false)
+	return s.apply(ctx, !status.Serves)
 }
 
 // restore puts the accepted files back, also after a crash of the agent or a change by hand.
@@ -104,5 +121,8 @@ func (s *service) restore(ctx context.Context) error {
 	for _, snapshot := range replaced {
 		err = errors.Join(err, systemdunit.Change(ctx, s.host, snapshot.File.Path, func() error { return snapshot.Restore(s.host) }))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.reopenSocket(ctx)
 }

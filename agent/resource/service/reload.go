@@ -115,7 +115,7 @@ func (s *service) reload(ctx context.Context) error {
 
 // reloadFamily reloads the unit and those that it passes a reload on to, and has that confirmed.
 func (s *service) reloadFamily(ctx context.Context, d host.Detail) error {
-	before := s.host.Processes(d.Group)
+	asked, before := time.Now(), s.host.Processes(d.Group)
 	// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
 	for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {
 		if err := s.reloadUnit(ctx, unit); err != nil {
@@ -125,7 +125,7 @@ func (s *service) reloadFamily(ctx context.Context, d host.Detail) error {
 	if s.want.Confirm == "" || !d.Runs() {
 		return nil
 	}
-	return s.confirm(ctx, d, before)
+	return s.confirm(ctx, d, asked, before)
 }
 
 func (s *service) reloadUnit(ctx context.Context, unit string) error {

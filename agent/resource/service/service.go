@@ -304,7 +304,10 @@ func startsAtBoot(u host.Unit) bool {
 func canDisable(u host.Unit) bool { return u.File == "enabled" || u.File == "enabled-runtime" }
 
 // Apply implements converge.Resource. The runner calls it outside a turn only if nothing would be interrupted.
-func (s *service) Apply(ctx context.Context) error { return s.apply(ctx, true) }
+func (s *service) Apply(ctx context.Context) error {
+	s.rescueService(ctx)
+	return s.apply(ctx, true)
+}
 
 func (s *service) apply(ctx context.Context, turn bool) error {
 	if err := s.write(ctx); err != nil {

@@ -136,19 +136,6 @@ func (s *service) startUnit(ctx context.Context) error {
 	return err
 }
 
-// socketService returns a socket's service if that is running, or "".
-func (s *service) socketService(ctx context.Context) (string, error) {
-	base, ok := strings.CutSuffix(s.want.Name, ".socket")
-	if !ok {
-		return "", nil
-	}
-	u, err := s.host.Units.Unit(ctx, base+".service")
-	if err != nil || !u.Runs() {
-		return "", err
-	}
-	return base + ".service", nil
-}
-
 // retryStart handles a failed start. The unit may require one that is listed later, so it is retried after the missing units are
 // written.
 func (s *service) retryStart(ctx context.Context, cause error) error {

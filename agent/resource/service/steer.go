@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// look returns the unit's situation outside a turn, and the monitor's judgement of it.
+// look returns the unit's situation outside a turn, and the monitor's judgement with [service.failure] as its failure.
 func (s *service) look(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
 	up, upErr := s.up(u)
 	why, whyErr := s.outdated(u)
@@ -23,11 +23,12 @@ func (s *service) look(ctx context.Context, u host.Unit) (situation, vitals.Stat
 	d, detailErr := s.host.Units.Inspect(ctx, s.want.Name)
 	// The monitor must see how the last run ended before a new one hides it.
 	status, err := s.vitals.Look(ctx, s.want.Name)
+	status.Failure = s.failure(ctx, status)
 	return situation{
 		down: !up, partsDown: len(s.partsOf(status.Down)) > 0, serves: status.Serves && starts.Serves(s.want.Name),
 		outdated: why != "", unread: unread != "", suspect: s.suspect(),
 		// A loop that is older than the change says nothing about it.
-		fails: status.Loops(), onTrial: s.onTrial() && !s.trial.Given.IsZero(),
+		fails: status.Failure != nil, onTrial: s.onTrial() && !s.trial.Given.IsZero(),
 		hollow: status.Hollow, guesses: status.Crashes, age: time.Since(d.Since),
 	}, status, errors.Join(upErr, whyErr, unreadErr, detailErr, err)
 }

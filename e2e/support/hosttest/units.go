@@ -84,6 +84,9 @@ func (u *Units) Restart(_ context.Context, name string) error {
 	return u.change("restart", name, u.activate)
 }
 
+// ResetFailed implements host.Units. These units have no start limit.
+func (u *Units) ResetFailed(context.Context, string) {}
+
 // Reload implements host.Units.
 func (u *Units) Reload(_ context.Context, name string) error {
 	return u.change("reload", name, func(*host.Detail) {})

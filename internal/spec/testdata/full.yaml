@@ -384,7 +384,7 @@ spec:
   certificates:
     - {path: /etc/shop/tls, owner: root, group: www-data, lifetime: 48h}
   services:
-    - {name: nginx, reloadOn: [/etc/shop/tls], validate: nginx -t, render: true}
+    - {name: nginx, reloadOn: [/etc/shop/tls], validate: nginx -t, confirm: test -n "$NEW_PIDS", render: true}
 ---
 apiVersion: provisionr/v1
 kind: Pool

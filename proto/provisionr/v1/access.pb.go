@@ -806,7 +806,8 @@ type AuditRecord struct {
 	Method string `protobuf:"bytes,6,opt,name=method,proto3" json:"method,omitempty"`
 	// The objects, command line and issued credential of the call, or why authentication failed.
 	Target string `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
-	// The result: ok, the kind of the error, started for the beginning of a stream, or audit-quota-exceeded.
+	// The result: ok, failed if a command failed on a machine, the kind of the error, started for the beginning of a stream, or
+	// audit-quota-exceeded.
 	Outcome string `protobuf:"bytes,8,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// The verified address, or else the name and subject, of the person, if the caller signed in through OpenID Connect.
 	Person string `protobuf:"bytes,9,opt,name=person,proto3" json:"person,omitempty"`

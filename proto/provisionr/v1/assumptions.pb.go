@@ -1671,7 +1671,7 @@ type Service struct {
 	// Whether the unit starts at boot. Default: true if state is running, otherwise false.
 	Enabled *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
 	// Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of
-	// the pool's files in it.
+	// them in it, links and absent paths included, and a link also matches its target.
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
 	// The complete unit file (systemd.unit(5)). Default: the unit installed on the system.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
@@ -1830,7 +1830,7 @@ type Command struct {
 	Creates string `protobuf:"bytes,3,opt,name=creates,proto3" json:"creates,omitempty"`
 	// A guard: a script that changes nothing, and exits with 0 if the work is done.
 	Test string `protobuf:"bytes,4,opt,name=test,proto3" json:"test,omitempty"`
-	// Run again, although the guard holds, when the script or one of these paths from the pool's files or downloads changes. Default:
+	// Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default:
 	// run only while the guard does not hold.
 	RunOn []string `protobuf:"bytes,5,rep,name=run_on,json=runOn,proto3" json:"run_on,omitempty"`
 	// The account that runs the scripts. Default: root.

@@ -49,6 +49,11 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 		return totals[findings.Missing] > 0 && f.GetNext() == "" // A missing proof does not say what happens to the machine.
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP:
 		return false // A proof shows what the step has not achieved, but not why.
+	case provisionrv1.FailureKind_FAILURE_KIND_UNIT:
+		// A service that has rejected a change may be starting with its earlier files.
+		return slices.ContainsFunc(m.Proofs(machine, "services"), func(p *provisionrv1.Proof) bool {
+			return p.GetFailure().GetKind() == f.GetKind()
+		})
 	}
 	return totals[findings.Failed] > 0
 }
