@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 func secret(name string, revision, key uint64, text string) *provisionrv1.Secret {
