@@ -1,6 +1,7 @@
 package desired
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -63,13 +64,16 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
 	}
 	secrets := v.secretRefs(p, refers.secrets)
 	in := v.networks(p, key.cidr)
-	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",")
+	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel())
 	if !ok || known.context != context {
 		component, err := poolComponent(p, in, v.poolsOf)
 		if err != nil {
 			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
+		if v.s.FeatureLevel() < state.LevelWatched {
+			watchAsBefore(component)
+		}
 		if key.standby {
 			standBy(component)
 		}

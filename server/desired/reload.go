@@ -63,3 +63,13 @@ func (w watchable) expand(names, files []string) (first, also []string) {
 func exceptPaths(paths, others []string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(others, path) })
 }
+
+// watchAsBefore leaves only the lists of 0.3.0. A leader must reach the same hash as the older server that a machine is connected to.
+func watchAsBefore(c *agentv1.PoolComponent) {
+	for _, s := range c.Services {
+		s.AlsoRestartOn, s.AlsoReloadOn = nil, nil
+	}
+	for _, command := range c.Commands {
+		command.AlsoRunOn = nil
+	}
+}

@@ -62,6 +62,8 @@ const (
 	LevelOrigins = 6
 	// LevelPauses keeps a VPN's new settings, and new zones, from the machines of a paused pool.
 	LevelPauses = 7
+	// LevelWatched puts all that restartOn, reloadOn and runOn cover into desired states.
+	LevelWatched = 7
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
