@@ -2,6 +2,7 @@ package certificate
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -62,9 +63,20 @@ func (u *unlisted) Interrupts(ctx context.Context) (string, error) {
 	return "", nil
 }
 
+// Vet implements converge.Vetted. The certificate stays for a service that has got its earlier files back.
+func (u *unlisted) Vet(context.Context) error { return u.services.Refusal(recordPath(u.dir)) }
+
 // Apply implements converge.Resource.
-func (u *unlisted) Apply(context.Context) error {
-	for _, path := range append(pki.ServiceFiles(u.dir), u.dir) {
+func (u *unlisted) Apply(ctx context.Context) error {
+	files := pki.ServiceFiles(u.dir)
+	users, err := u.services.Users(files)
+	for _, path := range append(files, recordPath(u.dir)) {
+		err = errors.Join(err, u.services.Keep(ctx, path, users...))
+	}
+	if err != nil {
+		return err
+	}
+	for _, path := range append(files, u.dir) {
 		if u.places[path] {
 			continue
 		}

@@ -60,5 +60,9 @@ func (f *file) recordPendingWrite() error {
 	if err != nil || sum == "" {
 		return err
 	}
+	// With another mode or owner alone, a program may no longer be able to read it.
+	if err := f.pool.BeginReloads(f.want.Path); err != nil {
+		return err
+	}
 	return f.pool.Begin(f.want.Path, sum)
 }

@@ -8,7 +8,7 @@ func (f *file) Reloads(ctx context.Context) (string, error) {
 	if err != nil || sum == "" {
 		return "", err
 	}
-	return f.pool.Reloads(ctx, f.want.Path, sum)
+	return f.pool.Reloads(ctx, f.want.Path, "")
 }
 
 // Reloads implements converge.Reloading.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/vitals"
@@ -72,7 +73,12 @@ func (s *service) give(u host.Unit) error {
 	if err := errors.Join(hashErr, changedErr, err); err != nil {
 		return err
 	}
-	if program != "" || slices.ContainsFunc(changed, func(path string) bool { return isStamp(path) || s.downloads[path] }) {
+	final := func(path string) bool {
+		_, kept := s.trial.Accepted[path]
+		goneForGood := !kept && now[path] == "" && !conffile.Exists(s.host, path)
+		return isStamp(path) || s.downloads[path] || goneForGood
+	}
+	if program != "" || slices.ContainsFunc(changed, final) {
 		s.trial.Accepted = nil
 	}
 	s.trial.Given = time.Now()

@@ -3,6 +3,7 @@ package service_test
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -212,6 +213,17 @@ func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
 		r.pool.Services[0].Confirm = "ask"
 		if got = append(got, noted(r.run("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
 			t.Errorf("noted after a start, a reload and a confirmed reload: %v", got)
+		}
+	})
+}
+
+func TestAnotherModeIsReloadedAndTakenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := serving(t)
+		r.host.Commands, r.pool.Services[0].Confirm, r.pool.Files[0].Mode = denies{}, "ask", 0o600
+		r.rejects("reload web, reload web")
+		if info, err := os.Stat(r.host.Root + "/etc/site"); err != nil || info.Mode() != 0o644 {
+			t.Errorf("got %v, %v, want the earlier mode", info, err)
 		}
 	})
 }

@@ -176,8 +176,10 @@ func Save(h *host.Host, name string) (converge.SavedFile, error) {
 	return saved, err
 }
 
-// Whole reports whether Save has read all of a file.
-func Whole(f converge.SavedFile) bool { return len(f.Content) <= maxRead }
+// Restorable reports whether Restore would give exactly what Save found. A file without any permission would get the default ones.
+func Restorable(f converge.SavedFile) bool {
+	return len(f.Content) <= maxRead && (f.Absent || f.Link != "" || f.Mode != 0)
+}
 
 // Restore puts back what Save found.
 func Restore(h *host.Host, f converge.SavedFile) error {

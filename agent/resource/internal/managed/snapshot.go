@@ -33,14 +33,15 @@ func Take(h *host.Host, path string) (Snapshot, bool) {
 	notes, edits, recordErr := records(h)
 	file, fileErr := conffile.Save(h, path)
 	original, originalErr := conffile.Save(h, conffile.KeptPath(path))
-	ok := errors.Join(recordErr, fileErr, originalErr) == nil && conffile.Whole(file) && conffile.Whole(original)
+	ok := errors.Join(recordErr, fileErr, originalErr) == nil && conffile.Restorable(file) && conffile.Restorable(original)
 	return Snapshot{File: file, Original: original, Noted: slices.Contains(notes, path), Edits: edits[path]}, ok
 }
 
-// Differs reports whether the path has other content now.
+// Differs reports whether the path has another content, mode or owner now.
 func (s Snapshot) Differs(h *host.Host) bool {
 	now, err := conffile.Save(h, s.File.Path)
-	return err != nil || now.Absent != s.File.Absent || now.Link != s.File.Link || !bytes.Equal(now.Content, s.File.Content)
+	sameAccess := now.Mode == s.File.Mode && now.UID == s.File.UID && now.GID == s.File.GID
+	return err != nil || !sameAccess || now.Link != s.File.Link || !bytes.Equal(now.Content, s.File.Content)
 }
 
 // Restore puts everything back. The file comes last, so that the snapshot still differs after a crash in between.

@@ -28,7 +28,7 @@ var failures = []struct {
 	{"was locked by another process", errs.Unavailable, "another program holds the package manager's lock", "the agent retries; find the holder with: fuser -v /var/lib/dpkg/lock-frontend"},
 	{"No space left on device", errs.Exhausted, "the disk is full", "free some space"},
 	{"Unable to locate package", errs.NotFound, "a package is in no repository", "correct its name, or add the repository that has it"},
-	{"has no installation candidate", errs.NotFound, "a package is in no repository", "correct its name, or add the repository that has it"},
+	{"has no installation candidate", errs.NotFound, "a package is in no repository", "correct its name or its pin, or add its repository"},
 	{"was not found", errs.NotFound, "a version is in no repository", "list the versions with: apt-cache policy PACKAGE"},
 	{"404  Not Found", errs.NotFound, "an archive no longer has a file that its lists name", "the agent retries with fresh lists"},
 	{"Conflicting values set for option", errs.Conflict, "two sources read one archive in different ways", "correct one of them, since apt rejects all sources until then; for details, run: apt-get indextargets"},

@@ -118,6 +118,19 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 	return nil
 }
 
+// Users returns the units that were last started or reloaded with one of the paths.
+func (p *Pool) Users(paths []string) (units []string, err error) {
+	started, err := New(p.host).Units()
+	for _, want := range p.services {
+		loaded, loadErr := Loaded(p.host, want.Name)
+		if slices.ContainsFunc(paths, func(path string) bool { return loaded[path] != "" || started[want.Name][path] != "" }) {
+			units = append(units, want.Name)
+		}
+		err = errors.Join(err, loadErr)
+	}
+	return units, err
+}
+
 // drifted reports whether a file is not the one that a unit had. The hash of a link is that of its target, and says nothing.
 func drifted(f converge.SavedFile, had string) bool {
 	switch {
