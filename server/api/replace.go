@@ -36,6 +36,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	message := slot + " stays"
 	if !req.Cancel {
 		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, plan.DisksOf(m))
+		if warning := findings.ReplaceWarning(m); warning != "" {
+			message += "; " + warning
+		}
 		if hold := m.GetStatus().GetHold(); hold != nil {
 			message += "; first, " + findings.HoldLine(slot, hold)
 		}

@@ -139,3 +139,11 @@ func (n *neighbours) sourceName(s firewall.Source) string {
 func HasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	return slices.ContainsFunc(s.Places(pool), func(at state.Place) bool { return spec.Cloud(s.Provider(at.Provider)) })
 }
+
+// closesPort reports whether an existing pool's firewall stops admitting something.
+func (r Request) closesPort(pool string) bool {
+	before, _, _ := reach.Policies(r.Before, r.Before.Pool(pool)) // Validation refuses rules that give an error.
+	after, _, _ := reach.Policies(r.After, r.After.Pool(pool))
+	closed, _ := firewall.Gained(after, before)
+	return len(closed) > 0
+}

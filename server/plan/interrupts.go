@@ -18,6 +18,8 @@ type Sample struct {
 	Ask []*provisionrv1.MachinePlan
 
 	pool *provisionrv1.Pool
+	// closes means that the change also closes a port.
+	closes bool
 	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
 	order    []string
 	machines map[string][]string
@@ -35,6 +37,7 @@ func (r Request) Sample(c *provisionrv1.Change, role provisionrv1.Role, connecte
 		return nil
 	}
 	e := &Sample{pool: r.After.Pool(c.Name), machines: map[string][]string{}}
+	e.closes = r.closesPort(c.Name)
 	old := oldAgents(r.After, e.pool)
 	for _, p := range Machines(r.After, e.pool) {
 		switch status := r.After.Machine(p.Id).GetStatus(); {
@@ -93,6 +96,10 @@ func (e *Sample) Interrupts(turns []time.Duration) []string {
 			break
 		}
 		out = append(out, what+e.where(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns))
+	}
+	if len(e.order) > 0 && e.closes {
+		out = append(out, "clients of the closed ports, at once, even while a restart waits or after it is rejected: "+
+			"to move a service to another port, keep the old one open until the rollout is done")
 	}
 	if len(e.order) == 0 && e.asked > 0 {
 		out = append(out, fmt.Sprintf("nothing on %s", text.Count(e.asked, "machine")))

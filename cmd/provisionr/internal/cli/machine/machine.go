@@ -110,7 +110,13 @@ Follow it with "provisionr rollout status".`,
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a replacement that has not started")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	f.Register(cmd, "text", "json", "yaml")
-	ask := func(ctx context.Context, _ *session.Client, names []string) error {
+	ask := func(ctx context.Context, c *session.Client, names []string) error {
+		for _, name := range names {
+			m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name}) // The request itself reports the error.
+			if warning := findings.ReplaceWarning(m); warning != "" && !yes && !cancel {
+				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
+			}
+		}
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
 		return session.Confirm(ctx, o.Streams, yes || cancel, question)
 	}

@@ -74,7 +74,10 @@ func (w *steps) newTurns(now scene) (out []string) {
 			case before:
 			case "turn":
 				w.turns[m.GetId()] = m.GetSince().AsTime()
-				out = append(out, fmt.Sprintf("%s begins its turn: %s", m.GetMachine(), m.GetReason()))
+				// A turn that is left from a halted rollout has that one's reason.
+				if !m.GetSince().AsTime().Before(r.GetSince().AsTime()) {
+					out = append(out, fmt.Sprintf("%s begins its turn: %s", m.GetMachine(), m.GetReason()))
+				}
 			case "proven":
 				delete(w.turns, m.GetId())
 				if turn {
