@@ -1,0 +1,180 @@
+//go:build machine
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// trial changes a pool of one machine, and compares what Provisionr says with what a client of its service sees.
+type trial struct {
+	*dev
+	pool        string
+	unit        string // that has the daemon's processes
+	reopens     bool   // the daemon closes its port for a moment when it reloads
+	unconfirmed bool   // nothing confirms its reloads
+
+	machine    machine
+	client     *steadyClient
+	answer     string // of the last accepted configuration
+	complaint  string // the program's words about the rejected change that stands, if one does
+	invocation string // systemd's ID of the unit's run
+}
+
+// leeway is what a step may do to the service.
+type leeway struct {
+	restart bool
+	outages int
+}
+
+// create boots the pool's machine and starts a client of its port 8000.
+func (r *trial) create(manifest, answer, request string, answers *regexp.Regexp) {
+	r.pv("apply", "-f", r.write(r.pool+".yaml", manifest), "--yes", "--timeout", "10m")
+	r.machine = r.machines(r.pool)[0]
+	address := r.machine.Status.Address + ":8000"
+	r.client = startSteadyClient(r.t, func() (string, error) { return askTCP(address, request, answers) })
+	r.judge(answer, leeway{restart: true, outages: 1})
+}
+
+// end makes room for the next trial, after showing the evidence of a failed one.
+func (r *trial) end() {
+	if r.t.Failed() {
+		_, journal := r.code("exec", r.pool+"-1", "--", "journalctl", "-n", "150", "-o", "short-precise",
+			"UNIT="+r.unit, "+", "SYSLOG_IDENTIFIER=provisionr-agent")
+		r.t.Log(journal)
+	}
+	r.pv("delete", "pool", r.pool, "--yes", "--wait")
+}
+
+// step runs a subtest. A fatal error ends the trial, because each step builds on the last.
+func (r *trial) step(t *testing.T, name string, do func()) {
+	outer, stuck := r.dev, false
+	t.Run(name, func(t *testing.T) {
+		r.dev, stuck = outer.in(t), true
+		do()
+		stuck = false
+	})
+	if r.dev = outer; stuck {
+		t.FailNow()
+	}
+}
+
+// plan writes a manifest, and returns its path and the leeway that its plan announces. way is reload or restart.
+func (r *trial) plan(manifest, way string) (path string, announced leeway) {
+	path = r.write(r.pool+".yaml", manifest)
+	_, plan := r.code("plan", "-f", path)
+	announced.restart = strings.Contains(plan, "interrupts: restart ")
+	if !strings.Contains(plan, "interrupts: "+way+" ") || announced.restart != (way == "restart") {
+		r.t.Errorf("the plan does not name just a %s:\n%s", way, plan)
+	}
+	if announced.restart || r.reopens {
+		announced.outages = 1
+	}
+	return path, announced
+}
+
+// accept applies a good change, after which the service has a new answer.
+func (r *trial) accept(manifest, way, answer string) {
+	path, announced := r.plan(manifest, way)
+	r.pv("apply", "-f", path, "--yes", "--timeout", "3m")
+	r.complaint = ""
+	r.judge(answer, announced)
+	doubtful := way == "reload" && r.unconfirmed
+	if _, out := r.code("verify", r.pool); strings.Contains(out, "confirm") != doubtful {
+		r.t.Errorf("verify should ask for confirm: %t, but says:\n%s", doubtful, out)
+	}
+}
+
+// reject applies a change about which the program complains.
+func (r *trial) reject(manifest, way, complaint string) {
+	path, announced := r.plan(manifest, way)
+	if code, out := r.code("apply", "-f", path, "--yes", "--timeout", "3m"); code != 1 || !strings.Contains(out, "halted") {
+		r.t.Errorf("apply exits with %d, want 1 and a halt:\n%s", code, out)
+	}
+	r.complaint = complaint
+	r.judge(r.answer, announced)
+}
+
+// undo withdraws the rejected change.
+func (r *trial) undo() {
+	r.pv("rollout", "undo", r.pool, "--yes", "--timeout", "3m")
+	r.complaint = ""
+	r.judge(r.answer, leeway{})
+}
+
+func (r *trial) reboot() {
+	slot := r.machine.Spec.Slot
+	r.pv("exec", slot, "--", "touch", "/run/before")
+	r.pv("machine", "reboot", slot)
+	r.eventually(slot+" has booted", 3*time.Minute, func() error {
+		_, err := r.try("exec", slot, "--", "test", "!", "-e", "/run/before")
+		return err
+	})
+	r.eventually(slot+" is ready", time.Minute, r.ready)
+	r.judge(r.answer, leeway{restart: true, outages: 1})
+}
+
+// judge ends a step. It covers all the time since the previous one ended.
+func (r *trial) judge(answer string, allowed leeway) {
+	var seen streaks
+	r.eventually("the client gets "+answer, 30*time.Second, func() (err error) {
+		seen, err = r.client.take(answer)
+		return err
+	})
+	outages := 0
+	for _, s := range seen {
+		if s.answer == unanswered {
+			outages++
+		} else if s.answer != r.answer && s.answer != answer {
+			r.t.Errorf("the client got %s, which no accepted configuration says", s.answer)
+		}
+	}
+	if outages > allowed.outages {
+		r.t.Errorf("the client was interrupted %d times, and %d were announced", outages, allowed.outages)
+	}
+	r.t.Logf("the client saw:%s", seen)
+
+	// A quick restart can fall between two requests, and a socket unit hides even a slow one.
+	root := fmt.Sprintf("/proc/%d/root", initOf(r.t, r.machine.Metadata.Name))
+	invocation, err := os.Readlink(root + "/run/systemd/units/invocation:" + r.unit)
+	if err != nil || invocation != r.invocation && !allowed.restart {
+		r.t.Errorf("%s was stopped or restarted unannounced: its run was %q and is %q", r.unit, r.invocation, invocation)
+	}
+	r.answer, r.invocation = answer, invocation
+
+	if err := r.verify(); err != nil {
+		r.t.Errorf("verify disagrees with the client: %v", err)
+	}
+	r.eventually("the machine that serves is ready", 15*time.Second, r.ready)
+}
+
+func (r *trial) ready() error {
+	if status := r.machines(r.pool)[0].Status; status.Phase != "ready" {
+		return fmt.Errorf("it is %s: %s", status.Phase, status.Reason)
+	}
+	return nil
+}
+
+// verify checks that the pool is proven, unless a rejected change stands. Then it must be halted, and verify quote the program.
+func (r *trial) verify() error {
+	code, out := r.code("verify", r.pool)
+	if r.complaint == "" {
+		if code != 0 {
+			return fmt.Errorf("it exits with %d:\n%s", code, out)
+		}
+		return nil
+	}
+	if code != 1 || !strings.Contains(out, r.complaint) {
+		return fmt.Errorf("it exits with %d, want 1 and %q:\n%s", code, r.complaint, out)
+	}
+	if _, out := r.code("rollout", "status", r.pool); !strings.Contains(out, "halted") {
+		return errors.New("the rollout is not halted:\n" + out)
+	}
+	return nil
+}
