@@ -27,21 +27,20 @@
   request: &get "GET / HTTP/1.0\r\n\r\n"
   confirm: curl -si --noproxy '*' http://127.0.0.1:8000/ | grep -q {{ .Vars.mark }}
 
-- name: tinyproxy
+- name: dicod
   type: simple
-  packages: [tinyproxy]
-  unit: tinyproxy.service
-  path: /etc/tinyproxy/tinyproxy.conf
+  packages: [dicod]
+  unit: dicod.service
+  path: /etc/dicod.conf
   config: |
-    User tinyproxy
-    Group tinyproxy
-    Port 8000
-    LogLevel Warning
-    ViaProxyName "{{ .Vars.mark }}"
-  typo: Mistyped 1
-  says: Syntax error
-  request: "GET http://127.0.0.1:8000/ HTTP/1.0\r\n\r\n" # its own error page, through itself
-  confirm: curl -si --noproxy '' -x 127.0.0.1:8000 http://127.0.0.1:8000/ | grep -q {{ .Vars.mark }}
+    listen "0.0.0.0:8000";
+    pidfile /run/dicod.pid;
+    initial-banner-text "{{ .Vars.mark }}";
+  typo: mistyped 1;
+  says: keyword
+  request: "QUIT\r\n"
+  confirm: bash -c 'head -1 </dev/tcp/127.0.0.1/8000' | grep -q {{ .Vars.mark }}
+  reopens: true
 
 - name: gdnsd
   type: notify
