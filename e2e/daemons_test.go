@@ -94,11 +94,16 @@ func (row daemon) try(t *testing.T, d *dev) {
 		r.step(t, way+" good", good)
 		r.step(t, way+" rejected", bad)
 		r.step(t, way+" undone", r.undo)
+		if testing.Short() && way == "reload" {
+			continue // The sample has the other steps only by restart.
+		}
 		r.step(t, way+" rejected again", bad)
 		r.step(t, way+" rejected and rebooted", r.reboot)
 		r.step(t, way+" corrected", good)
 	}
-	r.step(t, "reboot", r.reboot)
+	if !testing.Short() {
+		r.step(t, "reboot", r.reboot)
+	}
 }
 
 // manifest is the daemon's pool, in which a change of the configuration causes a reload or a restart, as way says.
