@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"testing"
+	"time"
 )
 
 // database is a pool without checks. Its verb is a line of PostgreSQL's configuration.
@@ -31,11 +33,13 @@ func TestTypoBehindWrapperStopsRollout(t *testing.T) {
 	untouched := d.watchFile("db-2", "/var/lib/postgresql/15/main/postmaster.pid")
 
 	d.applyFails(fmt.Sprintf(database, "wrok_mem = 16MB"), "halted", `unrecognized configuration parameter "wrok_mem"`)
-	d.pv("wait", "machine/db-1", "--for", "ready", "--timeout", "1m")
 	for slot, m := range d.bySlot("db") {
-		if !accepts(m, "5432") {
-			t.Errorf("%s accepts no connections", slot)
-		}
+		d.eventually(slot+" serves", time.Minute, func() error {
+			if !accepts(m, "5432") {
+				return errors.New("it accepts no connections")
+			}
+			return nil
+		})
 	}
 	untouched()
 }
