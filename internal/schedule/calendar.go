@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
 )
 
 // Calendar translates a schedule of crontab(5) into calendar events of systemd.time(7), one of which matches whenever it does.
@@ -11,6 +13,9 @@ func Calendar(text string) ([]string, error) {
 	f, err := parseFields(text)
 	if err != nil {
 		return nil, err
+	}
+	if f.never() {
+		return nil, errs.New(errs.Invalid, "%q names a date that never comes", text).WithHint("the day of the month comes before the month")
 	}
 	event := func(days, dates string) string {
 		return days + "*-" + list(f.months, 1, 12) + "-" + dates + " " + list(f.hours, 0, 23) + ":" + list(f.minutes, 0, 59) + ":00"

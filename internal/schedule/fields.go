@@ -57,8 +57,6 @@ func parseFields(text string) (fields, error) {
 		return fields{}, invalid(text, "the days of the week are 0 to 7, or sun to sat, and a range cannot pass Sunday")
 	case f.minutes == 0 || f.hours == 0 || f.dates == 0 || f.months == 0:
 		return fields{}, invalid(text, "a field is empty")
-	case !f.either && !f.hasDate():
-		return fields{}, errs.New(errs.Invalid, "%q names a date that never comes", text).WithHint("the day of the month comes before the month")
 	}
 	return f, nil
 }
@@ -84,6 +82,9 @@ func weekdaysOf(field string) uint64 {
 	return (s.Hour | s.Hour>>7) & week
 }
 
+// never reports whether no day matches.
+func (f fields) never() bool { return !f.either && !f.hasDate() }
+
 // hasDate reports whether one of the months has one of the dates, at least in a leap year.
 func (f fields) hasDate() bool {
 	first := bits.TrailingZeros64(f.dates)
@@ -99,6 +100,9 @@ func has[N ~int](set uint64, n N) bool { return set&(1<<n) != 0 }
 
 // first returns the first matching wall time from one on, or zero.
 func (f fields) first(t time.Time) time.Time {
+	if f.never() {
+		return time.Time{}
+	}
 	for last := t.Year() + horizon; t.Year() <= last; {
 		date, weekday := has(f.dates, t.Day()), has(f.weekdays, t.Weekday())
 		switch day := date && weekday || f.either && (date || weekday); {

@@ -44,6 +44,18 @@ func (s Schedule) In(zone *time.Location) Schedule {
 	return s
 }
 
+// WithOldDays returns the schedule of that text as 0.2.0 combined its day fields: a star with a step did not count as a star.
+func (s Schedule) WithOldDays(text string) Schedule {
+	const star = 1 << 63 // The library's mark.
+	if s.minutes == 0 {  // The text has no fields.
+		return s
+	}
+	if old, _ := sets(text); old != nil {
+		s.either = (old.Dom|old.Dow)&star == 0
+	}
+	return s
+}
+
 // Newer reports whether 0.2.0 refuses a schedule that [Parse] accepts.
 func Newer(text string) bool {
 	if _, err := parseFields(text); err != nil {

@@ -28,7 +28,7 @@ func (f *flow) manifest(path, text string) {
 		complain(fault.Line, fault.Column, templateHint, fault.Message)
 	}
 	outline, err := fill.NewOutline(pieces)
-	if err != nil || !f.afford(path, len(outline.Text)) {
+	if err != nil || tmpl.Marked(text) || !f.afford(path, len(outline.Text)) {
 		return
 	}
 	docs, problems := documents([]Source{{Data: []byte(outline.Text)}}, compose.Inputs{}, f.left)
@@ -46,7 +46,7 @@ func (f *flow) manifest(path, text string) {
 		}
 		line, certain := outline.Locate(text, p.Line, p.Column)
 		// A limit that was reached stops all checks, so it must be reported.
-		if i < ofText || f.left.exceeded || certain && strings.HasPrefix(p.Path, "spec") {
+		if i < ofText && !outline.Open || f.left.exceeded || certain && strings.HasPrefix(p.Path, "spec") {
 			complain(line, p.Column, p.Hint, strings.TrimPrefix(p.Path+": "+p.Message, ": "))
 		}
 	}

@@ -273,6 +273,9 @@ var functions = sync.OnceValue(func() map[string]bool {
 	for name := range strings.FieldsSeq(firstFunctions) {
 		names[name] = true
 	}
+	for name := range marks {
+		names[name] = true
+	}
 	for name := range library() {
 		names[name] = true
 	}

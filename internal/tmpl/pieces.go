@@ -28,6 +28,10 @@ const (
 	JS
 	// Code is a value written as a constant, inside an action that is left for the pool.
 	Code
+	// pasted, listed and slashed are the results of marks. They become other kinds when they are printed.
+	pasted
+	listed
+	slashed
 )
 
 // Piece is a part of a rendered text.
@@ -128,7 +132,7 @@ func constant(pipe *parse.PipeNode) bool {
 func (c *cutter) printed(value any) string {
 	c.cut()
 	p := c.pieceOf(value)
-	c.pieces, c.done = append(c.pieces, p), c.done+len(p.Text)
+	c.pieces, c.done = append(c.pieces, p.parts()...), c.done+len(p.Text)
 	return p.Text
 }
 
@@ -174,6 +178,15 @@ func (c *cutter) addEncoders(funcs template.FuncMap) {
 		funcs[name] = func(args ...any) (any, error) {
 			text, err := plain[name].(func(...any) (string, error))(args...)
 			return c.remember(Piece{Text: text, Kind: kind}), err
+		}
+	}
+	for name, kind := range marks {
+		funcs[name] = func(value any) (any, error) {
+			text, err := asText(value)
+			if err != nil {
+				return nil, err
+			}
+			return c.remember(Piece{Text: text, Kind: kind}), c.spend(len(text))
 		}
 	}
 	wrap := func(name string, describe func(given Piece, args []any) Piece) {

@@ -63,6 +63,20 @@ func (s *Budget) Text(text string, dot Run, output Outputs) (string, error) {
 	return string(out), err
 }
 
+// OldText is Text with the quote of 0.2.0, which wrote Go's escapes.
+func (s *Budget) OldText(text string, dot Run, output Outputs) (string, error) {
+	b, funcs := s.startRun(dot, output)
+	funcs["quote"] = func(value any) (string, error) {
+		text, err := asText(value)
+		if err != nil {
+			return "", err
+		}
+		return b.printf("%q", text)
+	}
+	out, err := b.render(text, dot, funcs)
+	return string(out), err
+}
+
 // outputFunc is the name of the function that gives the output of an earlier step.
 const outputFunc = "output"
 
@@ -70,13 +84,17 @@ const outputFunc = "output"
 func (s *Budget) startRun(dot Run, output Outputs) (*rendering, template.FuncMap) {
 	b := s.start(nil)
 	b.longest = longestIn(dot.Params)
-	return b, template.FuncMap{outputFunc: func(step string) (string, error) {
+	funcs := template.FuncMap{outputFunc: func(step string) (string, error) {
 		value, err := output(step)
 		if err != nil {
 			return "", err
 		}
 		return value, b.spend(len(value))
 	}}
+	for name := range marks {
+		funcs[name] = asText
+	}
+	return b, funcs
 }
 
 // tooManyVariables guards the parser, which searches the declared variables at every use of one.

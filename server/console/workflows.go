@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -66,7 +66,7 @@ func (r *request) mayOperate(role provisionrv1.Role) bool {
 func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
 	var firings []firing
 	for _, trigger := range w.GetSpec().GetTriggers() {
-		times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone())
+		times, err := meaning.Stored(w).Schedule(trigger)
 		if err != nil {
 			continue // An event trigger has no schedule.
 		}

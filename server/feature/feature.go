@@ -5,6 +5,7 @@
 package feature
 
 import (
+	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -17,6 +18,9 @@ func ServerLevel(c *raftlogv1.Command) uint32 {
 		pool := o.GetPool().GetSpec()
 		if newForMachines(pool) || endsAtMidnight(pool) || newInWorkflow(o.GetWorkflow().GetSpec()) {
 			level = max(level, valuesLevel)
+		}
+		if anyTemplate(o.GetWorkflow().GetSpec(), tmpl.Marked) {
+			level = max(level, state.LevelMeanings)
 		}
 	}
 	return level

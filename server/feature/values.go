@@ -61,9 +61,11 @@ func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
 	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
 		return true
 	}
-	return leavesActions(spec) || slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool {
-		return slices.ContainsFunc(templatesOf(s), tmpl.Newer)
-	})
+	return leavesActions(spec) || anyTemplate(spec, tmpl.Newer)
+}
+
+func anyTemplate(spec *provisionrv1.WorkflowSpec, has func(string) bool) bool {
+	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool { return slices.ContainsFunc(templatesOf(s), has) })
 }
 
 // leavesActions reports whether an apply step is valid only because actions are left for the pool. It repeats the check of 0.2.0, which

@@ -135,6 +135,9 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 	if level == cluster.GetFeatureLevel() {
 		return nil
 	}
+	if cluster.GetFeatureLevel() < state.LevelMeanings && level >= state.LevelMeanings {
+		a.storeMeanings()
+	}
 	cluster = proto.CloneOf(cluster)
 	cluster.FeatureLevel = level
 	a.PutCluster(cluster)

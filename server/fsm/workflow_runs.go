@@ -54,7 +54,7 @@ func (a *applier) startRun(c *raftlogv1.StartRun) *errs.Error {
 		Metadata: &provisionrv1.Metadata{Name: name, Uid: uid, Version: a.version, Created: a.now},
 		Workflow: r.GetWorkflow(), Spec: w.GetSpec(), Parameters: r.GetParameters(), Selected: r.GetSelected(),
 		Starter: r.GetStarter(), Cause: clip(r.GetCause(), maxDetail), Parent: r.GetParent(), Key: safeKey(r.GetKey()),
-		State: runstate.Running, Started: a.now, Since: a.now, Revision: 1,
+		State: runstate.Running, Started: a.now, Since: a.now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
 	})
 	a.runEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
 	return nil

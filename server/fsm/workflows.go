@@ -6,7 +6,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/meaning"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/feature"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -33,9 +35,24 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 			Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now, Suspension: status.GetSuspension(), Failure: status.GetFailure(),
 		}
 	}
+	// An edit keeps the meaning, because the steps that it leaves alone must do what they did.
+	status = state.ShallowCopy(status)
+	status.WrittenFor = string(meaning.Stored(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()}))
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
 	a.changed(what, "Workflow", name, "")
 	return nil
+}
+
+// storeMeanings records the meaning of workflows and active runs, while the feature level and the events still tell it.
+func (a *applier) storeMeanings() {
+	for _, r := range slices.Collect(a.ActiveRuns()) {
+		r = state.ShallowCopy(r)
+		r.WrittenFor = string(feature.RunWrittenFor(&a.Snapshot, r))
+		a.Put(r)
+	}
+	for _, w := range slices.Collect(a.Workflows()) {
+		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.WrittenFor = string(feature.WrittenFor(&a.Snapshot, w)) })
+	}
 }
 
 func (a *applier) deleteWorkflow(name string) *errs.Error {

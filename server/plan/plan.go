@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -68,6 +69,7 @@ func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) (
 			zoneConsequences(snapshot, before.GetZone(), z, c)
 		}
 		c.Warnings = append(c.Warnings, selectionWarnings(after, o.GetWorkflow())...)
+		c.Warnings = append(c.Warnings, meaning.Warnings(o.GetWorkflow().GetSpec())...)
 		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
 		others.describe(c, turnover)
 	}

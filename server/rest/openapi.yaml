@@ -17902,6 +17902,9 @@ components:
           type: array
         workflow:
           type: string
+        writtenFor:
+          description: 'The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          type: string
       required:
         - workflow
         - parameters
@@ -17915,6 +17918,7 @@ components:
         - kept
         - selected
         - parent
+        - writtenFor
       type: object
     WorkflowRunInput:
       additionalProperties: false
@@ -18018,6 +18022,11 @@ components:
           type:
             - string
             - "null"
+        writtenFor:
+          description: 'The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          type:
+            - string
+            - "null"
       type: object
     WorkflowSpec:
       description: WorkflowSpec defines what a run does. Templates may use {{ .Params.NAME }}, {{ output "STEP" }}, {{ output "STEP.KEY" }}, {{ .Run }} and {{ .Workflow }}, and in machine steps also {{ .Machine.Name }}, {{ .Machine.FQDN }}, {{ .Machine.Address }} and {{ .Machine.Pool }}.
@@ -18043,12 +18052,16 @@ components:
           items:
             $ref: '#/components/schemas/WorkflowTrigger'
           type: array
+        writtenFor:
+          description: 'The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has, and 0.3.0 for a new one.'
+          type: string
       required:
         - description
         - parameters
         - steps
         - triggers
         - role
+        - writtenFor
       type: object
     WorkflowSpecInput:
       additionalProperties: false
@@ -18089,6 +18102,15 @@ components:
           type:
             - array
             - "null"
+        writtenFor:
+          anyOf:
+            - enum:
+                - ""
+                - 0.2.0
+                - 0.3.0
+              type: string
+            - type: "null"
+          description: 'The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has, and 0.3.0 for a new one.'
       required:
         - steps
       type: object
@@ -18118,10 +18140,14 @@ components:
         suspension:
           $ref: '#/components/schemas/Suspension'
           description: Set while the workflow's schedules start no runs.
+        writtenFor:
+          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.'
+          type: string
       required:
         - runs
         - seenEvent
         - firings
+        - writtenFor
       type: object
     WorkflowStatusInput:
       additionalProperties: false
@@ -18164,6 +18190,11 @@ components:
             - $ref: '#/components/schemas/SuspensionInput'
             - type: "null"
           description: Set while the workflow's schedules start no runs.
+        writtenFor:
+          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.'
+          type:
+            - string
+            - "null"
       type: object
     WorkflowStep:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.

@@ -60,6 +60,8 @@ const (
 	LevelReclaims = 6
 	// LevelOrigins stores where a pool was applied from, and lets an object with an empty version be created, but not overwritten.
 	LevelOrigins = 6
+	// LevelMeanings stores with workflows and runs whether they have the meaning of 0.2.0.
+	LevelMeanings = 7
 	// LevelPauses keeps a VPN's new settings, and new zones, from the machines of a paused pool.
 	LevelPauses = 7
 	// LevelWatched puts all that restartOn, reloadOn and runOn cover into desired states.

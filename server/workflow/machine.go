@@ -354,10 +354,10 @@ func (p *machinePlanner) command() (command, error) {
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
-		if err := shebang.Check(script); err != nil {
+		var err error
+		if task.Command, err = r.release.Script(script); err != nil {
 			return command{}, fmt.Errorf("cannot run the script: %w", err)
 		}
-		task.Command = shebang.Command(script)
 		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
 	task.Held = p.holds()

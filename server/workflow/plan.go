@@ -1,7 +1,6 @@
 package workflow
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/runstate"
-	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -54,6 +53,8 @@ type planner struct {
 	step *provisionrv1.StepRun
 	// stop is why the current step must end early; empty if it may continue.
 	stop string
+	// knownMeaning is set by writtenFor.
+	knownMeaning *meaning.Release
 }
 
 // next plans an active run. It does no I/O, and the same arguments give the same plan.
@@ -164,7 +165,8 @@ func (p *planner) beginStep() {
 // condition evaluates the field "if" of the current step.
 func (p *planner) condition() (bool, error) {
 	r := p.renderer(nil)
-	value, known := text.Truth(r.text(cmp.Or(p.spec().GetIf(), "true")))
+	value, known, err := r.reader().Condition(p.spec().GetIf())
+	r.keep(p.spec().GetIf(), err)
 	if !known {
 		// The value may be an output, which not everybody who sees the warning may read.
 		p.warn(fmt.Sprintf("its condition %s is neither true nor false, so the step runs; compare the value with eq", p.spec().GetIf()))

@@ -23,6 +23,9 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 	}
 	run := &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter}
 	p := &planner{view: view{snapshot: s}, run: run}
+	if err := p.writtenFor().Check(w.GetSpec(), p.renderer(nil).data()); err != nil {
+		return nil, errs.New(errs.Invalid, "cannot run workflow %s: %w", name, err)
+	}
 	if err := p.pinMachines(); err != nil {
 		return nil, err
 	}

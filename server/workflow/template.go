@@ -2,10 +2,11 @@ package workflow
 
 import (
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/tmpl"
-	"github.com/provisionr/provisionr/internal/tmpl/fill"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/feature"
 )
 
 // maxOutput bounds the output of a step or a command, in bytes.
@@ -19,6 +20,7 @@ func clip(s string) string { return text.Clip(s, maxOutput) }
 // renderer renders the templates of a run. A template that fails renders as "", and err keeps the first failure.
 type renderer struct {
 	run     *provisionrv1.WorkflowRun
+	release meaning.Release
 	machine tmpl.RunMachine
 	budget  tmpl.Budget
 	err     error
@@ -28,13 +30,25 @@ type renderer struct {
 
 // renderer returns a renderer in which .Machine is m, which may be nil.
 func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
-	return &renderer{run: p.run, budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
+	return &renderer{run: p.run, release: p.writtenFor(), budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
 		Name: m.GetSpec().GetSlot(), FQDN: m.GetSpec().GetFqdn(), Address: m.GetStatus().GetAddress(), Pool: m.GetSpec().GetPool(),
 	}}
 }
 
+// writtenFor returns the meaning of the run. Finding it can take a pass over all events.
+func (p *planner) writtenFor() meaning.Release {
+	if p.knownMeaning == nil {
+		p.knownMeaning = new(feature.RunWrittenFor(p.snapshot, p.run))
+	}
+	return *p.knownMeaning
+}
+
+func (r *renderer) reader() meaning.Reader {
+	return meaning.Reader{Release: r.release, Budget: &r.budget, Data: r.data(), Output: r.output}
+}
+
 func (r *renderer) text(template string) string {
-	out, err := r.budget.Text(template, r.data(), r.output)
+	out, err := r.reader().Text(template)
 	r.keep(template, err)
 	return out
 }
@@ -46,27 +60,20 @@ func (r *renderer) message(template string) string {
 	return r.text(template)
 }
 
-// url renders the URL of a call.
-func (r *renderer) url(template string) string { return r.fill(template, r.budget.Pieces, fill.URL) }
+func (r *renderer) url(template string) string {
+	out, err := r.reader().URL(template)
+	r.keep(template, err)
+	return out
+}
 
-// body renders the body of a call, for its content type.
 func (r *renderer) body(c *provisionrv1.HttpCall) string {
-	contentType := requestHeaders(c.GetHeaders()).Get("Content-Type")
-	return r.fill(c.GetBody(), r.budget.Pieces, func(pieces []tmpl.Piece) (string, error) { return fill.Body(pieces, contentType) })
+	out, err := r.reader().Body(c)
+	r.keep(c.GetBody(), err)
+	return out
 }
 
-// manifest renders the manifest of an apply step.
 func (r *renderer) manifest(template string) string {
-	return r.fill(template, r.budget.ManifestPieces, fill.Manifest)
-}
-
-func (r *renderer) fill(
-	template string, cut func(string, tmpl.Run, tmpl.Outputs) ([]tmpl.Piece, error), join func([]tmpl.Piece) (string, error),
-) (out string) {
-	pieces, err := cut(template, r.data(), r.output)
-	if err == nil {
-		out, err = join(pieces)
-	}
+	out, err := r.reader().Manifest(template)
 	r.keep(template, err)
 	return out
 }

@@ -38,3 +38,14 @@ func TestValueThatLooksLikeAnOptionIsWarnedOf(t *testing.T) {
 		w.ran("web-1 a --version", "web-1 b -- --version", "web-1 c -f")
 	})
 }
+
+func TestOldMeaningStopsARunBeforeAValueAddsFields(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		w.serve(func(out http.ResponseWriter, r *http.Request) { _, _ = io.Copy(out, r.Body) })
+		w.install("flow", `writtenFor: 0.2.0, parameters: [{name: v}],
+			steps: [{name: a, call: {url: "https://hooks.example", body: '{"ids": [{{ .Params.v }}]}'}}]`)
+		w.contains(fmt.Sprint(w.start("flow", map[string]string{"v": `1], "more": [2`})), "| asIs")
+		w.must(w.start("flow", map[string]string{"v": "1,2,3"}))
+		w.contains(w.reaches(runstate.Succeeded, "").GetSteps()[0].GetOutput(), "[1,2,3]")
+	})
+}

@@ -10,11 +10,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/times"
 	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/feature"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -22,11 +23,15 @@ import (
 const scheduleGrace = time.Minute
 
 // schedules yields the schedules of a workflow by the index of their trigger.
-func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
-	return func(yield func(int, schedule.Schedule) bool) {
+func schedules(snapshot *state.Snapshot, w *provisionrv1.Workflow) iter.Seq2[int, meaning.Schedule] {
+	return func(yield func(int, meaning.Schedule) bool) {
 		for i, t := range w.GetSpec().GetTriggers() {
+			s, err := meaning.Unknown.Schedule(t)
+			if len(s) > 1 { // Only then is the meaning worth finding.
+				s, err = feature.WrittenFor(snapshot, w).Schedule(t)
+			}
 			// Manifests are validated, so only event triggers fail to parse.
-			if s, err := schedule.Parse(t.GetSchedule(), t.GetTimezone()); err == nil && !yield(i, s) {
+			if err == nil && !yield(i, s) {
 				return
 			}
 		}
@@ -34,19 +39,19 @@ func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
 }
 
 // NextRun returns the first scheduled time of a workflow after the given one that is not suspended, or zero if there is none.
-func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
-	for _, s := range schedules(w) {
+func NextRun(snapshot *state.Snapshot, w *provisionrv1.Workflow, after time.Time) (next time.Time) {
+	for _, s := range schedules(snapshot, w) {
 		next = times.Earliest(next, triggerstate.Next(w, s, after))
 	}
 	return next
 }
 
 // nextPass returns when a workflow's cursor has to move next: for a scheduled time, or to end a suspension. Zero means never.
-func nextPass(w *provisionrv1.Workflow) time.Time {
+func nextPass(s *state.Snapshot, w *provisionrv1.Workflow) time.Time {
 	if until := w.GetStatus().GetSuspension().GetUntil(); until != nil {
 		return until.AsTime()
 	}
-	return NextRun(w, w.GetStatus().GetSeenTime().AsTime())
+	return NextRun(s, w, w.GetStatus().GetSeenTime().AsTime())
 }
 
 // firing is a run that a trigger wants to start.
@@ -71,7 +76,7 @@ func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
 		} else {
 			scanned[name] = index
 		}
-		if next := nextPass(w); !next.IsZero() && !next.After(now) {
+		if next := nextPass(s, w); !next.IsZero() && !next.After(now) {
 			due, missed := scheduleFirings(s, w, now)
 			firings, cursor.Missed, cursor.Time = append(firings, due...), missed, timestamppb.New(now)
 		} else if len(firings) == 0 {
@@ -166,7 +171,7 @@ func eventParameters(s *state.Snapshot, t *provisionrv1.WorkflowTrigger, e *prov
 // scheduleFirings returns the schedules that are due now, and the reasons why scheduled times since the cursor start no run.
 func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time) (firings []firing, missed []string) {
 	oldest := now.Add(-scheduleGrace)
-	for i, times := range schedules(w) {
+	for i, times := range schedules(s, w) {
 		trigger := w.GetSpec().GetTriggers()[i]
 		cause := "schedule " + trigger.GetSchedule()
 		at := triggerstate.Next(w, times, w.GetStatus().GetSeenTime().AsTime())
@@ -175,6 +180,10 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 			at = times.Next(oldest)
 		}
 		if at.IsZero() || at.After(now) {
+			continue
+		}
+		if times.Disputed(at) {
+			missed = append(missed, fmt.Sprintf("%s: %v", cause, meaning.ErrUnknown))
 			continue
 		}
 		key := triggerstate.ScheduleKey(i, at.Unix())

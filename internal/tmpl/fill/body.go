@@ -5,6 +5,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"mime"
+	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/tmpl"
@@ -25,6 +26,12 @@ func Body(pieces []tmpl.Piece, contentType string) (string, error) {
 		return join(pieces, formText{})
 	}
 	return join(pieces, plainText{boundary: parameters["boundary"]})
+}
+
+// OneValue reports whether a text is one value and white space.
+func OneValue(pieces []tmpl.Piece) bool {
+	rest := slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return strings.TrimSpace(p.Text) == "" })
+	return len(rest) == 1 && rest[0].Kind != tmpl.Literal
 }
 
 func beginsAsJSON(pieces []tmpl.Piece) bool {

@@ -15,13 +15,17 @@ import (
 type Outline struct {
 	Text string
 	// Mark begins each of those words, and occurs nowhere else.
-	Mark   string
+	Mark string
+	// Open means that a value begins a line, where it may stand for fields or documents.
+	Open   bool
 	values []value
 }
 
 // value is a piece, without the indentation that went into the outline.
 type value struct {
 	tmpl.Piece
+	// index is its place among all pieces.
+	index int
 	// node is set if the template has encoded the value.
 	node *yaml.Node
 	// before and after surround the word. They make entries that toYaml adds to the author's map or list look like an entry.
@@ -43,14 +47,15 @@ func NewOutline(pieces []tmpl.Piece) (*Outline, error) {
 		lineStart := strings.LastIndexByte(text, '\n') + 1
 		blank = (blank || lineStart > 0) && strings.Trim(text[lineStart:], " -") == ""
 	}
-	for _, p := range pieces {
+	for i, p := range pieces {
 		if p.Kind == tmpl.Literal {
 			write(p.Text)
 			continue
 		}
-		v := value{Piece: p}
+		v := value{Piece: p, index: i}
 		lead, trail := v.unindent()
 		write(lead)
+		o.Open = o.Open || blank && p.Kind == tmpl.Plain
 		if err := v.shape(blank); err != nil {
 			return nil, err
 		}

@@ -20,7 +20,8 @@ var (
 	address6  = regexp.MustCompile(`^[0-9A-Fa-f:.]*$`)
 	port      = regexp.MustCompile(`^\d*$`)
 
-	errHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
+	// ErrHost is the refusal of a value that leads to another host.
+	ErrHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
 		"and a path must begin with a / of the template")
 	errDots = errors.New("a value would make a part of the URL's path empty, . or .., which leads to another path")
 )
@@ -57,7 +58,7 @@ func URL(pieces []tmpl.Piece) (string, error) {
 		text := host[at : at+1]
 		if text == hole {
 			if text, values = values[0].Text, values[1:]; !fitsHost(host[:at], text, host[at+1:]) {
-				return "", errHost
+				return "", ErrHost
 			}
 		}
 		out = append(out, text)

@@ -17,8 +17,30 @@ import (
 type filled map[*yaml.Node][]tmpl.Piece
 
 // Manifest returns YAML in which each value is text, a number or a boolean, or the data that it was for quote, toJson or toYaml. Where a
-// pool renders the text again, values are written so that this gives them back.
-func Manifest(pieces []tmpl.Piece) (string, error) { return inYAML(pieces, protect) }
+// pool renders the text again, values are written so that this gives them back. A value that is a whole document is a manifest itself.
+func Manifest(pieces []tmpl.Piece) (string, error) {
+	o, err := NewOutline(pieces)
+	if err != nil {
+		return "", err
+	}
+	pieces = slices.Clone(pieces)
+	roots, _ := parse(o.Text) // inYAML reports the error.
+	for _, root := range roots {
+		if v := o.whole(root); v != nil && v.node == nil {
+			pieces[v.index].Kind = tmpl.Literal
+		}
+	}
+	return inYAML(pieces, protect)
+}
+
+// WithoutEmptyValues returns the outline of a YAML text in which empty values have left no trace, or "" if there is none.
+func WithoutEmptyValues(pieces []tmpl.Piece) string {
+	o, err := NewOutline(slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return p.Text == "" }))
+	if err != nil {
+		return ""
+	}
+	return o.Text
+}
 
 // inYAML parses the outline, puts the values into its scalars, and writes it again. finish, which may be nil, sees each document.
 func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) error) (string, error) {

@@ -116,7 +116,10 @@ type WorkflowSpec struct {
 	// Schedules and events that start runs.
 	Triggers []*WorkflowTrigger `protobuf:"bytes,4,rep,name=triggers,proto3" json:"triggers,omitempty"`
 	// The role required to start and control runs and to read their output: operator or admin. Default: operator.
-	Role          Role `protobuf:"varint,5,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	Role Role `protobuf:"varint,5,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
+	// The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has,
+	// and 0.3.0 for a new one.
+	WrittenFor    string `protobuf:"bytes,6,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -184,6 +187,13 @@ func (x *WorkflowSpec) GetRole() Role {
 		return x.Role
 	}
 	return Role_ROLE_UNSPECIFIED
+}
+
+func (x *WorkflowSpec) GetWrittenFor() string {
+	if x != nil {
+		return x.WrittenFor
+	}
+	return ""
 }
 
 // WorkflowParameter declares a value that a run is started with.
@@ -1203,7 +1213,9 @@ type WorkflowStatus struct {
 	// Set while the workflow's schedules start no runs.
 	Suspension *Suspension `protobuf:"bytes,5,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
-	Failure       *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	// What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.
+	WrittenFor    string `protobuf:"bytes,7,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,6 +1290,13 @@ func (x *WorkflowStatus) GetFailure() *TriggerFailure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *WorkflowStatus) GetWrittenFor() string {
+	if x != nil {
+		return x.WrittenFor
+	}
+	return ""
 }
 
 // Suspension records who suspended a workflow's schedules.
@@ -1534,7 +1553,9 @@ type WorkflowRun struct {
 	// The machines that each step selected at the start.
 	Selected []*StepMachines `protobuf:"bytes,17,rep,name=selected,proto3" json:"selected,omitempty"`
 	// The run whose workflow step started this one, if any.
-	Parent        string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
+	Parent string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.
+	WrittenFor    string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1691,6 +1712,13 @@ func (x *WorkflowRun) GetSelected() []*StepMachines {
 func (x *WorkflowRun) GetParent() string {
 	if x != nil {
 		return x.Parent
+	}
+	return ""
+}
+
+func (x *WorkflowRun) GetWrittenFor() string {
+	if x != nil {
+		return x.WrittenFor
 	}
 	return ""
 }
@@ -2689,7 +2717,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x127\n" +
 	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.WorkflowSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x125\n" +
-	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\xc2\x02\n" +
+	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\xfe\x02\n" +
 	"\fWorkflowSpec\x12*\n" +
 	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12J\n" +
 	"\n" +
@@ -2698,7 +2726,9 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05steps\x18\x03 \x03(\v2\x1b.provisionr.v1.WorkflowStepB\n" +
 	"\xbaH\a\x92\x01\x04\b\x01\x10dR\x05steps\x12D\n" +
 	"\btriggers\x18\x04 \x03(\v2\x1e.provisionr.v1.WorkflowTriggerB\b\xbaH\x05\x92\x01\x02\x10\x10R\btriggers\x125\n" +
-	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\"\xa3\x02\n" +
+	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\x12:\n" +
+	"\vwritten_for\x18\x06 \x01(\tB\x19\xbaH\x12r\x10R\x00R\x050.2.0R\x050.3.0\xb0\xed\x18\aR\n" +
+	"writtenFor\"\xa3\x02\n" +
 	"\x11WorkflowParameter\x127\n" +
 	"\x04name\x18\x05 \x01(\tB#\xbaH \xc8\x01\x01r\x1b\x18(2\x17^[A-Za-z][A-Za-z0-9_]*$R\x04name\x12*\n" +
 	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12I\n" +
@@ -2812,7 +2842,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"parameters\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb4\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x02\n" +
 	"\x0eWorkflowStatus\x12\x12\n" +
 	"\x04runs\x18\x01 \x01(\x04R\x04runs\x12\x1d\n" +
 	"\n" +
@@ -2822,7 +2852,9 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\n" +
 	"suspension\x18\x05 \x01(\v2\x19.provisionr.v1.SuspensionB\x04\xb0\xed\x18\x06R\n" +
 	"suspension\x12=\n" +
-	"\afailure\x18\x06 \x01(\v2\x1d.provisionr.v1.TriggerFailureB\x04\xb0\xed\x18\x06R\afailure\"\x98\x01\n" +
+	"\afailure\x18\x06 \x01(\v2\x1d.provisionr.v1.TriggerFailureB\x04\xb0\xed\x18\x06R\afailure\x12%\n" +
+	"\vwritten_for\x18\a \x01(\tB\x04\xb0\xed\x18\aR\n" +
+	"writtenFor\"\x98\x01\n" +
 	"\n" +
 	"Suspension\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
@@ -2839,7 +2871,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\rTriggerFiring\x12\x18\n" +
 	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\tR\x03run\"\x84\x06\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"\xab\x06\n" +
 	"\vWorkflowRun\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\bworkflow\x18\x02 \x01(\tR\bworkflow\x12/\n" +
@@ -2861,7 +2893,9 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05since\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04kept\x18\x10 \x01(\x04R\x04kept\x127\n" +
 	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x12\x16\n" +
-	"\x06parent\x18\x12 \x01(\tR\x06parent\x1a=\n" +
+	"\x06parent\x18\x12 \x01(\tR\x06parent\x12%\n" +
+	"\vwritten_for\x18\x13 \x01(\tB\x04\xb0\xed\x18\aR\n" +
+	"writtenFor\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +

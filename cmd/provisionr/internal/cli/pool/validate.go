@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/docs/schema"
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/spec/lint"
 )
 
@@ -25,7 +26,7 @@ func NewValidate(o *session.Options) *cobra.Command {
 			}
 			for _, declared := range objects {
 				fmt.Fprintf(o.Streams.Out, "%s is valid\n", object.ManifestName(declared))
-				for _, warning := range lint.Pool(declared.GetPool().GetSpec()) {
+				for _, warning := range append(lint.Pool(declared.GetPool().GetSpec()), meaning.Warnings(declared.GetWorkflow().GetSpec())...) {
 					fmt.Fprintf(o.Streams.Err, "warning: %s: %s\n", object.ManifestName(declared), warning)
 				}
 			}

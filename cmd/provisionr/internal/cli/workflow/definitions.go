@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/examples/workflows"
-	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -75,7 +75,7 @@ func newWorkflowTriggers(o *session.Options) *cobra.Command {
 				}
 				for i, trigger := range w.GetSpec().GetTriggers() {
 					what, next := trigger.GetEvent(), render.Cell{Text: "-"}
-					if times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone()); err == nil {
+					if times, err := meaning.Stored(w).Schedule(trigger); err == nil {
 						what = trigger.GetSchedule() + " " + cmp.Or(trigger.GetTimezone(), "UTC")
 						next = nextCell(w, triggerstate.Next(w, times, time.Now()))
 					}

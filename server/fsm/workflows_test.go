@@ -1,0 +1,36 @@
+package fsm
+
+import (
+	"testing"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+func TestWorkflowKeepsItsMeaning(t *testing.T) {
+	w := newWorld(t)
+	first := initCommand()
+	first.GetInitCluster().Cluster.FeatureLevel = 5
+	w.must(first)
+	store := func(name string, spec *provisionrv1.WorkflowSpec, want string) {
+		t.Helper()
+		flow := &provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: name}, Spec: spec}
+		w.must(put(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: flow}}))
+		if got := w.store.Read().Workflow(name).GetStatus().GetWrittenFor(); got != want {
+			t.Errorf("%s records %q, want %q", name, got, want)
+		}
+	}
+	raise := func(level uint32) {
+		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}})
+	}
+	same := &provisionrv1.WorkflowSpec{}
+	store("old", same, "")
+	raise(6)
+	store("old", same, "")
+	store("new", same, "")
+	raise(7)
+	store("old", same, "0.2.0")
+	store("new", same, "")
+	store("old", &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Schedule: "@daily"}}}, "0.2.0")
+	store("old", &provisionrv1.WorkflowSpec{WrittenFor: "0.3.0"}, "")
+}
