@@ -37,6 +37,9 @@ func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
 
 // writtenFor returns the meaning of the run. Finding it can take a pass over all events.
 func (p *planner) writtenFor() meaning.Release {
+	if p.snapshot == nil { // The planner only words a summary.
+		return meaning.Release(p.run.GetWrittenFor())
+	}
 	if p.knownMeaning == nil {
 		p.knownMeaning = new(feature.RunWrittenFor(p.snapshot, p.run))
 	}
