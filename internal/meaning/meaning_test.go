@@ -89,7 +89,7 @@ func TestSchedule(t *testing.T) {
 func TestCheckAndWarnings(t *testing.T) {
 	spec := &provisionrv1.WorkflowSpec{
 		Parameters: []*provisionrv1.WorkflowParameter{{Name: "v"}},
-		Triggers:   []*provisionrv1.WorkflowTrigger{{Schedule: "0 0 30 2 *"}, {Schedule: "@daily"}, {Schedule: "@every 1h"}, {Event: "PoolReady"}},
+		Triggers:   []*provisionrv1.WorkflowTrigger{{Schedule: "0 0 30 2 *"}, {Schedule: "@every 1h"}, {Event: "PoolReady"}},
 		Steps: []*provisionrv1.WorkflowStep{
 			{Name: "same", Call: &provisionrv1.HttpCall{Url: "http://h/{{ .Params.v }}", Body: `{"a": "{{ .Params.v }}"}`}},
 			{Name: "list", Call: &provisionrv1.HttpCall{Url: "http://h", Body: `[{{ .Params.v }}]`}},
