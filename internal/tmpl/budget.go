@@ -65,6 +65,8 @@ type rendering struct {
 	// members is Data.Members. listed is set once it was called.
 	members func(pool string) []Member
 	listed  bool
+	// goQuotes, if set, selects the texts that quote escapes as only Go does.
+	goQuotes func(text string) bool
 	// delimiter begins an action; empty for {{. prepare may change the parsed template.
 	delimiter string
 	prepare   func(*template.Template)

@@ -19,6 +19,8 @@ type Data struct {
 	Secret func(name string) (string, error)
 	// Members implements the template function members. If nil, calling that is an error.
 	Members func(pool string) []Member
+	// GoQuotes makes quote write what it did up to 0.2.0, which differs for characters that cannot be printed.
+	GoQuotes bool
 
 	// structured holds the lists and maps, and longest is the length of the longest text in them.
 	structured map[string]any

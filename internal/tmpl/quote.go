@@ -37,7 +37,9 @@ func (b *rendering) quote(value any) (string, error) {
 	if err == nil {
 		err = b.spend(len(text))
 	}
-	if err == nil {
+	if b.goQuotes != nil && b.goQuotes(text) {
+		text = strconv.Quote(text)
+	} else if err == nil {
 		text, err = Quote(text)
 	}
 	if err != nil {

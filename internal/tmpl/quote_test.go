@@ -2,7 +2,6 @@ package tmpl
 
 import (
 	"encoding/json"
-	"errors"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -23,8 +22,8 @@ func checkQuote(t *testing.T, text string) {
 	t.Helper()
 	quoted, err := Render("{{ quote .Vars.v }}", Data{Vars: map[string]string{"v": text}})
 	if !utf8.ValidString(text) {
-		if !errors.Is(err, ErrNotText) {
-			t.Fatalf("quote %+q: got %s, %v, want %v", text, quoted, err, ErrNotText)
+		if string(quoted) != strconv.Quote(text) {
+			t.Fatalf("quote %+q: got %s, %v, want Go's escapes", text, quoted, err)
 		}
 		return
 	}

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -20,6 +21,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/writers"
+	"github.com/provisionr/provisionr/internal/tmpl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -328,7 +330,24 @@ func (f *file) content(ctx context.Context) (content []byte, secrets string, err
 	case *agentv1.File_Secret:
 		return f.contents.Secret(ctx, f.spec.Path, source.Secret)
 	case *agentv1.File_Template:
-		return f.contents.Template(ctx, f.spec.Path, source.Template)
+		return f.fromTemplate(ctx, source.Template)
 	}
 	return f.spec.GetContent(), "", nil
+}
+
+// fromTemplate renders the file. One that an agent of 0.2.0 wrote keeps its spelling of quoted values until it changes for another
+// reason, so that an upgrade restarts nothing.
+func (f *file) fromTemplate(ctx context.Context, template string) (content []byte, secrets string, err error) {
+	content, secrets, err = f.contents.Template(ctx, f.spec.Path, template)
+	if err != nil || !strings.Contains(template, "quote") {
+		return content, secrets, err
+	}
+	earlier, _, err := f.contents.WithGoQuotes().Template(ctx, f.spec.Path, template)
+	if err != nil || bytes.Equal(earlier, content) {
+		return content, secrets, nil
+	}
+	if now, err := conffile.Read(f.host, f.spec.Path, tmpl.MaxOutput); err == nil && bytes.Equal(now, earlier) {
+		return earlier, secrets, nil
+	}
+	return content, secrets, nil
 }

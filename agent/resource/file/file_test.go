@@ -122,3 +122,15 @@ func BenchmarkCheck20Files(b *testing.B) {
 		}
 	}
 }
+
+func TestAnUpgradeKeepsTheSpellingOfQuotes(t *testing.T) {
+	for written, stays := range map[string]bool{`"\x1b\a"`: true, `"\u001b\u0007"`: true, `"\x1b"`: false} {
+		h, _, _ := hosttest.New(t)
+		accounts(t, h.Root)
+		hosttest.Write(t, h, "etc/prompt", written)
+		s := state(&agentv1.File{Path: "/etc/prompt", Source: &agentv1.File_Template{Template: `{{ quote "\033\007" }}`}})
+		if d, err := file.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != stays {
+			t.Errorf("with %s on the machine: %q, %v", written, d.Text, err)
+		}
+	}
+}

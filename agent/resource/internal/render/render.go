@@ -98,6 +98,13 @@ func (r *Renderer) Template(ctx context.Context, what, template string) (text []
 	return content, r.label(used...), nil
 }
 
+// WithGoQuotes returns a renderer whose quote is that of 0.2.0.
+func (r *Renderer) WithGoQuotes() *Renderer {
+	earlier := *r
+	earlier.data.GoQuotes = true
+	return &earlier
+}
+
 func (r *Renderer) secret(ctx context.Context, name string) ([]byte, error) {
 	if r.secrets == nil {
 		return nil, errs.New(errs.Unavailable, "cannot read secret %s: no server can be asked", name)
