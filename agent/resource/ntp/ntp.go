@@ -161,12 +161,24 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 				continue
 			}
 			// These may be links. What cannot be read is no source for chronyd either.
-			if conf, err := c.host.ReadFile(name); err == nil && prefers(string(conf)) {
+			if conf, err := c.host.ReadFile(name); err == nil && prefers(string(conf)) && !c.writtenBeside(d, name) {
 				return true, nil
 			}
 		}
 	}
 	return false, nil
+}
+
+// writtenBeside reports whether the pool's present servers were written without rank although a preferred source was there, as agents
+// of 0.2.0 did. They stay so until they change, because an upgrade must not restart chronyd.
+func (c *clock) writtenBeside(d daemon, preferred string) bool {
+	now, err := c.host.ReadFile(d.ownPath)
+	if err != nil || !slices.Equal(now, sources(c.servers, c.pools, false)) {
+		return false
+	}
+	own, ownErr := conffile.Stat(c.host, d.ownPath)
+	other, otherErr := conffile.Stat(c.host, preferred)
+	return ownErr == nil && otherErr == nil && own.Mtim.Nano() > other.Mtim.Nano()
 }
 
 // Check implements converge.Resource.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
@@ -160,6 +161,13 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 		}
 		if own, err := h.ReadFile(ownPath); err != nil || strings.Contains(string(own), " prefer trust\n") != c.want {
 			t.Errorf("beside %s with %q: %q, %v", c.file, c.content, own, err)
+		}
+		hosttest.Write(t, *h, ownPath, string(sources([]string{"10.0.0.1"}, nil, false)))
+		if err := os.Chtimes(filepath.Join(h.Root, c.file), time.Time{}, time.Unix(1, 0)); err != nil {
+			t.Fatal(err)
+		}
+		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
+			t.Errorf("beside %s, an upgrade from 0.2.0 changes %q, %v", c.file, d.Text, err)
 		}
 	}
 }
