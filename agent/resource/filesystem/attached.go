@@ -34,7 +34,9 @@ func attachedNumbers(root *os.Root, names []string, identify func(*os.File) ([]b
 		}
 	}
 	for _, name := range names {
-		if n, _ := azureDisk(root, name); n > 0 {
+		if n, temporary := azureDisk(root, name); temporary {
+			numbers[name] = unnumbered
+		} else if n > 0 {
 			numbers[name] = n
 		}
 		if attribute(root, name, "device/model") != volumeModel {

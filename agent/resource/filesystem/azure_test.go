@@ -47,5 +47,13 @@ func TestDisksAtAzure(t *testing.T) {
 				t.Errorf("%s: disk %d is %q, %v; want %q", name, i+1, got, err, want)
 			}
 		}
+		// An agent of 0.2.0 counted the temporary disk.
+		if err := m.patch("dev/a", 0, ext4(someUUID, "data")); err != nil {
+			t.Fatal(err)
+		}
+		f := m.resource(&agentv1.Filesystem{Path: "/data", Disk: 1}).(*filesystem)
+		if got, err := f.disk(parseMounts(rootMount)); err != nil || got != "a" {
+			t.Errorf("%s: the file system on the temporary disk moves to %q, %v", name, got, err)
+		}
 	}
 }

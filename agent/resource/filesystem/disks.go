@@ -79,7 +79,7 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 			continue
 		}
 		// Instance storage is not part of hardware.disks, and is empty after each stop.
-		if _, temporary := azureDisk(root, name); temporary || attribute(root, name, "device/model") == ephemeralModel {
+		if attribute(root, name, "device/model") == ephemeralModel {
 			continue
 		}
 		names = append(names, name)
