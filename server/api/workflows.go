@@ -112,10 +112,14 @@ func hidePlan(step *provisionrv1.StepRun) {
 }
 
 // withPermittedPlans removes from a copy of a run the plans that the caller may not see, because they can hold the output of steps.
-func withPermittedPlans(ctx context.Context, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
-	for _, step := range r.Steps {
+// Those who may see them get that output in the gates' lines too.
+func withPermittedPlans(ctx context.Context, stored, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	for i, step := range r.Steps {
 		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
 			hidePlan(step)
+		} else if step.Gate != nil {
+			step.Gate = state.ShallowCopy(step.Gate)
+			step.Gate.Shown = workflow.ShownWithOutput(stored, stored.Steps[i])
 		}
 	}
 	return r
@@ -202,12 +206,12 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, run, s.withOutput(ctx, run, req)), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, run, s.withOutput(ctx, run, req)), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -262,8 +266,17 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	if p, ok := peer.FromContext(ctx); ok {
 		from, _, _ = net.SplitHostPort(p.Addr.String())
 	}
-	_, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
-		Run: req.Name, Shown: req.Shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	// The state machine compares with the stored lines, which have placeholders for output.
+	run, shown := snapshot.Run(req.Name), req.Shown
+	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(run, step)) {
+		shown = step.GetGate().GetShown()
+	}
+	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
+		Run: req.Name, Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
 	}}})
 	if err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ func Describe(run *provisionrv1.WorkflowRun) []string {
 // preview renders a template, or returns it unchanged if it depends on a machine or on a step that has not run.
 func (p *planner) preview(template string) string {
 	r := p.renderer(nil)
-	if out := r.text(template); r.err == nil && !strings.Contains(template, ".Machine") && !p.computesUnknown(template) {
+	if out := r.message(template); r.err == nil && !strings.Contains(template, ".Machine") && !p.computesUnknown(template) {
 		return out
 	}
 	return template
