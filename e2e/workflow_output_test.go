@@ -66,3 +66,25 @@ func (d *dev) liveOutput(t *testing.T) {
 	}
 	result("workflow_output_delay", slices.Sorted(slices.Values(delays))[len(delays)/2].Seconds(), "s", 1)
 }
+
+const passing = `
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: passing}
+spec:
+  steps:
+    - {name: find, machines: {names: [app-1], steps: [{script: "seq 10000; echo url=db://$(cat /opt/key)@db"}]}}
+    - {name: ask, approve: {message: 'Use {{ output "find.url" }}?'}}
+    - {name: use, machines: {pool: app, steps: [{script: 'echo "$OUTPUT_find" | sed -n "1p;10001p" | tee /run/passed'}]}}
+`
+
+func (d *dev) outputIsPassedOn(t *testing.T) {
+	d.pv("apply", "-f", d.manifest(passing), "--yes")
+	d.pv("workflow", "run", "passing", "--detach")
+	d.runShows("passing-1", "for approval")
+	seen := d.approveAndFinish("passing-1") + d.pv("workflow", "show", "passing-1", "-o", "json") + d.fullLog()
+	d.appsPrint("tr a-z A-Z </run/passed", "1 URL=DB://SWORDFISH@DB", "1 URL=DB://SWORDFISH@DB")
+	if strings.Contains(seen, "swordfish") || !strings.Contains(seen, "Use db://[secret key]@db?") {
+		t.Error("the secret is not masked")
+	}
+}

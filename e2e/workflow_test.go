@@ -22,6 +22,7 @@ spec:
   users:
     - {name: rundeck, admin: true}
   files:
+    - {path: /opt/key, secret: key}
     - {path: /opt/accept, mode: "0755", content: "#!/bin/sh\necho $SECRET | tee -a /srv/valid\n"}
     - {path: /opt/use, mode: "0755", content: "#!/bin/sh\ngrep -x $SECRET /srv/valid >/srv/used\n"}
     - {path: /opt/revoke, mode: "0755", content: "#!/bin/sh\necho $SECRET >/srv/valid\n"}
@@ -52,6 +53,7 @@ touch /run/first-boot`
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
+	d.pv("secret", "set", "key", "--from-file", d.write("key", "swordfish"))
 	d.pv("apply", "-f", d.manifest(operated), "--yes", "--timeout", "10m")
 	d.pv("workflow", "install", "support-bundle", "rolling-restart", "renew-secret", "security-updates", "retire-machine")
 	for _, test := range []struct {
@@ -61,6 +63,7 @@ func TestWorkflows(t *testing.T) {
 		{"support-bundle", (*dev).supportBundle},
 		{"reviewed plan", (*dev).reviewedPlan},
 		{"output", (*dev).liveOutput},
+		{"passed on", (*dev).outputIsPassedOn},
 		{"rolling-restart", (*dev).rollingRestart},
 		{"values", (*dev).valuesStayValues},
 		{"holds", (*dev).holds},

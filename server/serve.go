@@ -191,7 +191,7 @@ func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	group.Go(func() error { return s.node.LeaderLoop(ctx, bake.Loop{Config: s.bakeConfig()}.Run) })
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.fleet, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs,
+		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret,
 	})
 	group.Go(func() error { return s.logs.Run(ctx) })
 	group.Go(func() error { return s.node.LeaderLoop(ctx, runs.Run) })

@@ -69,6 +69,19 @@ func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	if stdout, stderr, _ := whole(t, x, "a"); stdout != "[secret pw]\n" || stderr != "[secret db.key]\n" || string(result.GetStdout()) != stdout {
 		t.Errorf("got %q, %q and %v; want both masked", stdout, stderr, result)
 	}
+	if result.GetUnmasked() != nil {
+		t.Errorf("no step reads the output, but the result has %v", result.GetUnmasked())
+	}
+
+	task.Id, task.Command = "b", shell("b", "printf %20000s; echo of the pool, hunter2, handed on").Command
+	task.Passes, task.Masks = 30000, []*agentv1.Mask{{Text: []byte("handed on"), Label: "[secret other]"}}
+	passed, padding := do(t, x, task).GetUnmasked(), strings.Repeat(" ", 20000)
+	if got := string(passed.GetStdout()); got != padding+"of the pool, [secret pw], handed on\n" || len(passed.GetMasks()) != 2 {
+		t.Errorf("passed on %d bytes, %q, with %v", len(got), strings.TrimSpace(got), passed.GetMasks())
+	}
+	if got, _, _ := whole(t, x, "b"); got != padding+"[secret db.key], [secret pw], [secret other]\n" {
+		t.Errorf("logged %q", strings.TrimSpace(got))
+	}
 }
 
 func TestSecretsAreMaskedInCollectedFiles(t *testing.T) {

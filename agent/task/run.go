@@ -36,19 +36,26 @@ func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agen
 	for variable, name := range task.GetSecrets() {
 		own.Add(name, task.GetEnvironment()[variable])
 	}
+	for _, m := range task.GetMasks() {
+		masks[string(m.GetText())] = m.GetLabel()
+	}
 	maps.Copy(masks, own)
 	log := &log{file: s.createLog(task.GetId())}
-	var both, alone tail
-	stdout := masks.Writer(io.MultiWriter(log.stream(false), &both, &alone))
-	stderr := masks.Writer(io.MultiWriter(log.stream(true), &both))
+	shown, passed := newCapture(task, masks, log.stream(false), log.stream(true)), newCapture(task, own, io.Discard, io.Discard)
+	var stdout, stderr io.Writer = shown.stdout, shown.stderr
+	if task.GetPasses() > 0 {
+		stdout, stderr = io.MultiWriter(stdout, passed.stdout), io.MultiWriter(stderr, passed.stderr)
+	}
 
 	exit, err := runner.Stream(ctx, command(task), stdout, stderr)
-	_, _ = stdout.Close(), stderr.Close() // None of their writers fails.
+	shown.close()
+	passed.close()
 	log.close()
 
 	result.Exit, result.Ended = int32(exit), timestamppb.Now()
-	result.Output, result.Printed = both.bytes(), both.written
-	result.Stdout, result.StdoutCut = alone.bytes(), alone.written-uint64(len(alone.bytes()))
+	result.Output, result.Printed = shown.both.bytes(), shown.both.written
+	result.Stdout, result.StdoutCut = shown.alone.bytes(), shown.alone.cut()
+	result.Unmasked = passed.unmasked(masks)
 	if errors.Is(err, context.Canceled) {
 		result.Error = "killed: cancelled or timed out"
 	} else if err != nil {
@@ -128,8 +135,41 @@ func (s store) open(path string) (*os.File, error) {
 	return root.OpenFile("."+filepath.Clean("/"+path), flags, 0)
 }
 
-// tail keeps the last maxOutput bytes written to it. It is safe for concurrent use.
+// capture masks a command's streams, and keeps the end of both together and of standard output alone.
+type capture struct {
+	stdout, stderr *mask.Writer
+	both, alone    tail
+}
+
+func newCapture(task *agentv1.Task, masks mask.Set, stdout, stderr io.Writer) *capture {
+	c := &capture{both: tail{limit: maxOutput}, alone: tail{limit: max(maxOutput, int(task.GetPasses()))}}
+	c.stdout = masks.Writer(io.MultiWriter(stdout, &c.both, &c.alone))
+	c.stderr = masks.Writer(io.MultiWriter(stderr, &c.both))
+	return c
+}
+
+func (c *capture) close() {
+	_, _ = c.stdout.Close(), c.stderr.Close() // None of their writers fails.
+}
+
+// unmasked returns what was kept if one of the secrets is in it, and otherwise nil.
+func (c *capture) unmasked(secrets mask.Set) *agentv1.UnmaskedOutput {
+	u := &agentv1.UnmaskedOutput{Output: c.both.bytes(), Stdout: c.alone.bytes(), StdoutCut: c.alone.cut()}
+	for text, label := range secrets {
+		printed := bytes.Contains(u.Output, []byte(text)) || bytes.Contains(u.Stdout, []byte(text))
+		if printed && text != label {
+			u.Masks = append(u.Masks, &agentv1.Mask{Text: []byte(text), Label: label})
+		}
+	}
+	if len(u.Masks) == 0 {
+		return nil
+	}
+	return u
+}
+
+// tail keeps the last limit bytes written to it. It is safe for concurrent use.
 type tail struct {
+	limit   int
 	mu      sync.Mutex
 	buf     []byte
 	written uint64
@@ -139,8 +179,8 @@ func (e *tail) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.buf, e.written = append(e.buf, p...), e.written+uint64(len(p))
-	if len(e.buf) > 2*maxOutput {
-		e.buf = append(e.buf[:0], e.buf[len(e.buf)-maxOutput:]...)
+	if len(e.buf) > 2*e.limit {
+		e.buf = append(e.buf[:0], e.buf[len(e.buf)-e.limit:]...)
 	}
 	return len(p), nil
 }
@@ -148,5 +188,8 @@ func (e *tail) Write(p []byte) (int, error) {
 func (e *tail) bytes() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.buf[max(0, len(e.buf)-maxOutput):]
+	return e.buf[max(0, len(e.buf)-e.limit):]
 }
+
+// cut returns how many bytes were dropped, once all are written.
+func (e *tail) cut() uint64 { return e.written - uint64(len(e.bytes())) }

@@ -98,6 +98,11 @@ func Label(text string) string {
 	return ""
 }
 
+// Name returns the name of the secret in a label.
+func Name(label string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(label, labelPrefix), "]")
+}
+
 // Replace masks a whole text.
 func (s Set) Replace(text string) string {
 	var masked strings.Builder

@@ -113,13 +113,14 @@ func hidePlan(step *provisionrv1.StepRun) {
 
 // withPermittedPlans removes from a copy of a run the plans that the caller may not see, because they can hold the output of steps.
 // Those who may see them get that output in the gates' lines too.
-func withPermittedPlans(ctx context.Context, stored, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+func withPermittedPlans(ctx context.Context, s *state.Snapshot, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	stored := s.Run(r.GetMetadata().GetName())
 	for i, step := range r.Steps {
 		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
 			hidePlan(step)
 		} else if step.Gate != nil {
 			step.Gate = state.ShallowCopy(step.Gate)
-			step.Gate.Shown = workflow.ShownWithOutput(stored, stored.Steps[i])
+			step.Gate.Shown = workflow.ShownWithOutput(s, stored, stored.Steps[i])
 		}
 	}
 	return r
@@ -129,6 +130,7 @@ func withPermittedPlans(ctx context.Context, stored, r *provisionrv1.WorkflowRun
 func runDetails(r *provisionrv1.WorkflowRun, withOutput bool) *provisionrv1.WorkflowRun {
 	r = state.ShallowCopy(r)
 	r.Steps = editCopies(r.Steps, func(s *provisionrv1.StepRun) {
+		s.SealedOutput = nil
 		if !withOutput {
 			s.Output = ""
 		}
@@ -137,6 +139,7 @@ func runDetails(r *provisionrv1.WorkflowRun, withOutput bool) *provisionrv1.Work
 				m.Results = nil
 			}
 			m.Results = editCopies(m.Results, func(c *provisionrv1.CommandResult) {
+				c.SealedOutput = nil
 				c.Files = editCopies(c.Files, func(f *provisionrv1.CollectedFile) { f.Data = nil })
 			})
 		})
@@ -206,12 +209,12 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return withPermittedPlans(ctx, run, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return withPermittedPlans(ctx, run, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -272,7 +275,7 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	}
 	// The state machine compares with the stored lines, which have placeholders for output.
 	run, shown := snapshot.Run(req.Name), req.Shown
-	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(run, step)) {
+	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(snapshot, run, step)) {
 		shown = step.GetGate().GetShown()
 	}
 	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{

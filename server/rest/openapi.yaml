@@ -5441,6 +5441,10 @@ components:
           description: How many bytes the command printed.
           pattern: ^-?[0-9]+$
           type: string
+        sealedOutput:
+          contentEncoding: base64
+          description: That end with its secrets, encrypted, if it has any. The API never returns it.
+          type: string
         started:
           format: date-time
           type: string
@@ -5462,6 +5466,7 @@ components:
         - printed
         - stdout
         - stdoutCut
+        - sealedOutput
       type: object
     CommandResultInput:
       additionalProperties: false
@@ -5508,6 +5513,12 @@ components:
             - type: integer
             - type: "null"
           description: How many bytes the command printed.
+        sealedOutput:
+          contentEncoding: base64
+          description: That end with its secrets, encrypted, if it has any. The API never returns it.
+          type:
+            - string
+            - "null"
         started:
           format: date-time
           type:
@@ -16015,6 +16026,10 @@ components:
           type: string
         reason:
           type: string
+        sealedOutput:
+          contentEncoding: base64
+          description: The output with its secrets, encrypted, if it has any. The API never returns it.
+          type: string
         started:
           format: date-time
           type: string
@@ -16054,6 +16069,7 @@ components:
         - handle
         - warnings
         - outputProblem
+        - sealedOutput
       type: object
     StepRunInput:
       additionalProperties: false
@@ -16106,6 +16122,12 @@ components:
             - string
             - "null"
         reason:
+          type:
+            - string
+            - "null"
+        sealedOutput:
+          contentEncoding: base64
+          description: The output with its secrets, encrypted, if it has any. The API never returns it.
           type:
             - string
             - "null"

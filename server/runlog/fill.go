@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/feature"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
@@ -26,6 +27,7 @@ const (
 func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 	ctx, cancel := context.WithTimeout(ctx, fillTimeout)
 	defer cancel()
+	release := feature.RunWrittenFor(l.config.State.Read(), run)
 	room := uint64(maxFilled)
 	for _, step := range run.GetSteps() {
 		var group errgroup.Group
@@ -45,7 +47,7 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 				group.Go(func() error {
 					stdout := l.fill(ctx, command{step: step, machine: m, log: result.GetLog(), result: result})
 					if m.GetState() == runstate.Succeeded && n == len(m.GetResults())-1 {
-						passed[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Stdout: stdout}
+						passed[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: result.GetOutput(), Stdout: stdout}
 					}
 					return nil
 				})
@@ -55,9 +57,10 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 		if step.GetState() != runstate.Succeeded || step.GetOutput() != "" {
 			continue
 		}
-		step.Output, _ = workflow.CombinedOutput(passed)
+		step.Output, _ = workflow.CombinedOutput(release, passed)
 		if child := l.config.State.Read().Run(step.GetHandle()); child != nil && child.GetParent() == run.GetMetadata().GetName() {
-			last := &provisionrv1.WorkflowRun{Metadata: child.GetMetadata(), Steps: []*provisionrv1.StepRun{proto.CloneOf(state.CurrentStep(child))}}
+			last := state.ShallowCopy(child)
+			last.Steps = []*provisionrv1.StepRun{proto.CloneOf(state.CurrentStep(child))}
 			l.Fill(ctx, last)
 			step.Output = last.Steps[0].GetOutput()
 		}

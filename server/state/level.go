@@ -62,6 +62,8 @@ const (
 	LevelOrigins = 6
 	// LevelMeanings stores with workflows and runs whether they have the meaning of 0.2.0.
 	LevelMeanings = 7
+	// LevelSealedOutput passes on long outputs, and those with secrets. Agents of this level report them.
+	LevelSealedOutput = 7
 	// LevelPauses keeps a VPN's new settings, and new zones, from the machines of a paused pool.
 	LevelPauses = 7
 	// LevelWatched puts all that restartOn, reloadOn and runOn cover into desired states.

@@ -107,19 +107,19 @@ func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error)
 
 // gateFor returns the request to approve a plan. Its lines reach everybody, so they have placeholders for all output.
 func (p *planner) gateFor(a *provisionrv1.Approval, plan []*provisionrv1.StepPlan) *provisionrv1.Gate {
-	public := &planner{run: imagine(p.run, 0), step: p.step}
+	public := &planner{view: p.view, run: imagine(p.run, 0), step: p.step}
 	return &provisionrv1.Gate{Approval: a, Shown: append(public.lines(a), runplan.Line(plan)), Plan: plan}
 }
 
 // ShownWithOutput returns the lines of a step's gate with the outputs of earlier steps in place of their placeholders. It is for
 // those who may see the plan: clients of 0.2.0 print nothing but these lines.
-func ShownWithOutput(run *provisionrv1.WorkflowRun, step *provisionrv1.StepRun) []string {
+func ShownWithOutput(s *state.Snapshot, run *provisionrv1.WorkflowRun, step *provisionrv1.StepRun) []string {
 	gate := step.GetGate()
 	wavesWentOn := len(step.GetMachines()) > 0 && step.GetState() != runstate.Waiting // The lines would name other machines.
 	if runplan.Shown(gate) == "" || wavesWentOn || !anyText(run.GetSpec(), usesOutput.MatchString) {
 		return gate.GetShown()
 	}
-	p := &planner{run: imagine(run, int(step.GetStep())), step: step}
+	p := &planner{view: view{snapshot: s}, run: imagine(run, int(step.GetStep())), step: step}
 	return append(p.lines(gate.GetApproval()), gate.Shown[len(gate.Shown)-1])
 }
 

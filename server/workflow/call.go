@@ -64,7 +64,7 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 		return outcome{problem: clip(err.Error()), unknown: hasEffect && connected.Load()}
 	}
 	var out outcome
-	out.output, out.outputProblem = responseOutput(used.redact(string(body)))
+	out.output, out.outputProblem = x.responseOutput(used.redact(string(body)))
 	if status >= http.StatusBadRequest {
 		out.problem = joinReasons(fmt.Sprintf("%s answered %d", req.URL.Host, status), text.Clip(strings.TrimSpace(out.output), maxReason))
 	} else if status >= http.StatusMultipleChoices {

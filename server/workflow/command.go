@@ -46,6 +46,9 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 	task.Id, task.Wait = x.key, durationpb.New(longPoll)
 	task.Secrets = c.secrets
 	used := secrets{}
+	for _, m := range task.Masks {
+		used[string(m.Text)] = m.Label
+	}
 	for variable, name := range c.secrets {
 		value, err := used.open(x, name)
 		if err != nil {

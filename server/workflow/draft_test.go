@@ -87,7 +87,7 @@ func TestOnlyThePlanHoldsOutput(t *testing.T) {
 			onWeb(`steps: [{run: [use, '{{ output "a" }}']}]`))
 		gate := w.gate("ask")
 		w.contains(texts(gate.GetPlan()), "Use confidential?")
-		shown := strings.Join(ShownWithOutput(w.run(), w.run().GetSteps()[1]), "\n")
+		shown := strings.Join(ShownWithOutput(w.Read(), w.run(), w.run().GetSteps()[1]), "\n")
 		w.contains(shown, "Use confidential?\nthen work: use confidential, on web-1 at once\n"+gate.GetShown()[2])
 		public := fmt.Sprint(gate.GetShown(), w.run().GetReason(), w.events("WorkflowWaiting"), strings.TrimPrefix(w.notified(), "confidential"))
 		if strings.Contains(public, "confidential") {

@@ -130,7 +130,7 @@ func (c childRun) execute(ctx context.Context, x *executor) outcome {
 		return outcome{handle: name, problem: fmt.Sprintf("run %s ended as %s: %s", name, child.GetState(), child.GetReason())}
 	}
 	last := state.CurrentStep(child)
-	return outcome{handle: name, output: last.GetOutput(), outputProblem: last.GetOutputProblem()}
+	return outcome{handle: name, output: last.GetOutput(), outputProblem: last.GetOutputProblem(), sealedOutput: last.GetSealedOutput()}
 }
 
 func (c childRun) start(ctx context.Context, x *executor, seen Versions) error {

@@ -3,7 +3,9 @@ package workflow
 import (
 	"context"
 	"slices"
+	"strings"
 
+	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -45,11 +47,11 @@ func (x *executor) keepLog(ctx context.Context, machine string, out outcome) out
 	return out
 }
 
-// printedBy returns what a task's result says about its output, with secrets masked.
+// printedBy returns what a task's result says about its output, with secrets masked outside Unmasked.
 func printedBy(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
 	p := &agentv1.TaskResult{
 		State: r.GetState(), Logged: r.GetLogged(), Printed: r.GetPrinted(),
-		Output: r.GetOutput(), Stdout: r.GetStdout(), StdoutCut: r.GetStdoutCut(),
+		Output: r.GetOutput(), Stdout: r.GetStdout(), StdoutCut: r.GetStdoutCut(), Unmasked: r.GetUnmasked(),
 	}
 	if !r.GetLogged() { // An agent of 0.2.0 masks nothing, and does not say whether it has cut the output.
 		p.Output = []byte(used.redact(string(r.GetOutput())))
@@ -58,7 +60,7 @@ func printedBy(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
 			p.StdoutCut = 1
 		}
 	}
-	if excess := len(p.Stdout) - maxOutput; excess > 0 {
+	if excess := len(p.Stdout) - maxPassed; excess > 0 {
 		p.Stdout, p.StdoutCut = p.Stdout[excess:], p.StdoutCut+uint64(excess)
 	}
 	return p
@@ -70,18 +72,52 @@ func (p *machinePlanner) referToLog(result *provisionrv1.CommandResult, out outc
 		return
 	}
 	result.Output, result.Log, result.Printed = "", out.log, out.printed.GetPrinted()
-	last := !slices.ContainsFunc(p.steps[p.m.GetStep()+1:], isCommand)
-	if !last || out.exit != 0 || out.problem != "" || p.step.GetUndoes() {
+	if out.exit != 0 || out.problem != "" || !p.passesOn() {
 		return
+	}
+	printed, unmasked := out.printed, out.printed.GetUnmasked()
+	cut := printed.GetPrinted() > uint64(len(printed.GetOutput()))
+	if p.writtenFor() == meaning.Old {
+		result.Output = out.output
+		if cut {
+			p.warn("only the last 16 KiB of its output are passed on, as in 0.2.0")
+		}
+		if unmasked != nil {
+			result.SealedOutput = p.vault.seal(&agentv1.UnmaskedOutput{Output: unmasked.Output, Masks: unmasked.Masks})
+		}
+		return
+	}
+	result.Stdout, result.StdoutCut = printed.GetStdout(), printed.GetStdoutCut()
+	if unmasked != nil {
+		result.SealedOutput = p.vault.seal(&agentv1.UnmaskedOutput{
+			Stdout: unmasked.Stdout, StdoutCut: unmasked.StdoutCut, Masks: unmasked.Masks,
+		})
+	}
+	switch keysOnStderr := strings.Count(out.output, "=") > strings.Count(string(result.Stdout), "="); {
+	case !printed.GetLogged():
+		p.warn(mixedOutput)
+	case keysOnStderr && !cut:
+		result.Output = out.output
+	case len(result.Stdout) == 0 && printed.GetPrinted() > 0:
+		p.warn("it printed only on standard error, which later steps do not get: if they need it, add 2>&1, or set writtenFor: 0.2.0")
+	}
+}
+
+// passesOn reports whether a later step reads the output of the current command.
+func (p *machinePlanner) passesOn() bool {
+	if p.step.GetUndoes() || slices.ContainsFunc(p.steps[p.m.GetStep()+1:], isCommand) {
+		return false
 	}
 	if p.read == nil {
 		p.read = new(outputIsRead(p.snapshot, p.run))
 	}
-	if !*p.read {
-		return
+	return *p.read
+}
+
+// passLimit returns Task.passes for the current command.
+func (p *machinePlanner) passLimit() uint32 {
+	if p.snapshot.FeatureLevel() < state.LevelSealedOutput || !p.passesOn() {
+		return 0
 	}
-	result.Stdout, result.StdoutCut = out.printed.GetStdout(), out.printed.GetStdoutCut()
-	if !out.printed.GetLogged() {
-		p.warn(mixedOutput)
-	}
+	return uint32(min(maxPassed, max(maxOutput, maxPassedByAll/len(p.step.GetMachines()))))
 }

@@ -56,6 +56,8 @@ type Config struct {
 	Logs         Logs
 	// Secret decrypts a secret.
 	Secret func(s *provisionrv1.Secret) ([]byte, error)
+	// Seal encrypts what Secret decrypts.
+	Seal Sealer
 	// Notify sends a message of a run to every notification target that has not had one with that id, and records the results.
 	Notify func(ctx context.Context, run, id, text string) error
 	// Transport carries the requests of call and rundeck steps. Default: one that never repeats a request.
@@ -133,7 +135,7 @@ func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
 	outcomes := maps.Clone(t.outcomes)
 	t.mu.Unlock()
 	s := t.Store.Read()
-	v := view{snapshot: s, now: time.Now(), works: s.Works(), outcomes: outcomes}
+	v := view{snapshot: s, now: time.Now(), works: s.Works(), outcomes: outcomes, vault: &vault{t.Seal, t.Secret}}
 	wanted := map[string]operation{}
 	for run := range s.ActiveRuns() {
 		p := next(v, run)

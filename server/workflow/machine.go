@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -306,6 +307,11 @@ func (p *machinePlanner) advanceCommand() {
 		p.end(runstate.Failed, err.Error())
 		return
 	}
+	if len(p.revealed) > 0 && p.record.GetStatus().GetAgent().GetLevel() == state.LevelOutput {
+		p.end(runstate.Failed, "its agent would log the secret in an earlier step's output: run `provisionr agents upgrade`")
+		return
+	}
+	c.task.Masks, c.task.Passes = listMasks(p.revealed), p.passLimit()
 	p.warnOfOptions(p.current().GetRun(), c.task.GetCommand())
 	var out outcome
 	if p.stop != "" {
@@ -339,6 +345,7 @@ func (p *machinePlanner) keepResult(out outcome) {
 	if int(p.run.GetKept())+p.added+proto.Size(result) > maxKept {
 		dropped := fmt.Sprintf("dropped: a run keeps at most %d MiB", maxKept>>20)
 		result.Command, result.Output, result.Files = text.Clip(result.Command, maxReason), "["+dropped+"]", nil
+		result.SealedOutput = nil
 		result.Stdout, result.StdoutCut = nil, result.StdoutCut+uint64(len(result.Stdout))
 		for _, f := range out.files {
 			result.Files = append(result.Files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Error: dropped})
@@ -350,7 +357,7 @@ func (p *machinePlanner) keepResult(out outcome) {
 
 // command renders the current step, which is a command or a script.
 func (p *machinePlanner) command() (command, error) {
-	s, r := p.current(), p.renderer(p.record)
+	s, r := p.current(), p.revealing(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
@@ -361,9 +368,10 @@ func (p *machinePlanner) command() (command, error) {
 		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
 	task.Held = p.holds()
-	c := command{machine: p.m.GetId(), task: task, secrets: r.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
+	names := p.renderer(p.record)
+	c := command{machine: p.m.GetId(), task: task, secrets: names.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
 	c.addParameters(p.run)
-	return c, r.err
+	return c, cmp.Or(r.err, names.err)
 }
 
 // commandText is the current step as the audit log and the run's results show it.
@@ -371,9 +379,13 @@ func (p *machinePlanner) commandText() string {
 	if action := p.current().GetAction(); action != "" {
 		return "action " + action
 	}
-	if script := p.current().GetScript(); shebang.Has(script) {
+	switch script := p.current().GetScript(); {
+	case shebang.Has(script):
 		return text.Clip(script, maxCommand)
+	case script != "":
+		return text.Clip(shellQuote(shebang.Command(script)), maxCommand)
 	}
-	c, _ := p.command() // advanceCommand reports the error.
-	return text.Clip(shellQuote(c.task.GetCommand()), maxCommand)
+	r := p.renderer(p.record) // advanceCommand reports its error.
+	r.forPeople = true
+	return text.Clip(shellQuote(r.list(p.current().GetRun())), maxCommand)
 }

@@ -44,6 +44,7 @@ type outcome struct {
 	output  string
 	// outputProblem is why output is not the whole as it was printed.
 	outputProblem string
+	sealedOutput  []byte
 	// warning is about a success that may be none.
 	warning string
 	// handle names the child run or the Rundeck execution.
@@ -81,14 +82,14 @@ func (p *planner) id(parts ...any) string {
 // a change that fails to commit does not execute the action again.
 func (p *planner) request(id string, a action) outcome {
 	p.operations = append(p.operations, operation{id: id, key: id, run: p.run, do: a.execute})
-	return p.outcomes[id]
+	return p.conceal(p.outcomes[id])
 }
 
 // requestAbort is like request, for aborting the operation with that id.
 func (p *planner) requestAbort(id string, a abortable) outcome {
 	o := operation{id: id + ".abort", key: id, run: p.run, do: a.abort}
 	p.operations = append(p.operations, o)
-	return p.outcomes[o.id]
+	return p.conceal(p.outcomes[o.id])
 }
 
 // stepAction renders the action of a step that consists of one operation.
@@ -101,6 +102,7 @@ func (p *planner) stepAction() (action, error) {
 	case spec.GetTell() != "":
 		a = notify(r.message(spec.GetTell()))
 	case spec.GetCall() != nil:
+		r = p.revealing(nil)
 		c := spec.GetCall()
 		a = httpCall{method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.body(c), headers: c.GetHeaders(), secret: c.GetSecret()}
 	case spec.GetScale() != nil:
@@ -115,6 +117,7 @@ func (p *planner) stepAction() (action, error) {
 	case spec.GetWorkflow() != nil:
 		a = childRun{workflow: spec.GetWorkflow().GetName(), parameters: r.values(spec.GetWorkflow().GetParameters())}
 	case spec.GetRundeck() != nil:
+		r = p.revealing(nil)
 		j := spec.GetRundeck()
 		a = rundeckJob{url: j.GetUrl(), job: j.GetJob(), secret: j.GetToken(), options: r.values(j.GetOptions()), handle: p.step.GetHandle()}
 	default:
@@ -130,9 +133,10 @@ func (p *planner) waitAction(wait *provisionrv1.Wait, m *provisionrv1.Machine) (
 	if r.err == nil && wait.GetPool() != "" && p.snapshot.Pool(on.pool) == nil {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", on.pool)
 	}
-	if wait.GetCheck() == nil {
+	if wait.GetCheck() == nil || r.err != nil {
 		return awaitReady{target: on, soak: wait.GetReady().AsDuration()}, r.err
 	}
+	r = p.revealing(m)
 	check := state.ShallowCopy(wait.GetCheck())
 	check.Command = r.list(check.GetCommand())
 	return awaitCheck{target: on, check: check}, r.err

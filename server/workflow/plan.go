@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/mask"
 	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/runstate"
 	"github.com/provisionr/provisionr/internal/times"
@@ -33,6 +34,8 @@ type view struct {
 	works map[string]state.Work
 	// outcomes are keyed by operation id.
 	outcomes map[string]outcome
+	// vault is nil outside the loop.
+	vault *vault
 }
 
 // plan is what to do next for one run.
@@ -55,9 +58,11 @@ type planner struct {
 	stop string
 	// knownMeaning is set by writtenFor.
 	knownMeaning *meaning.Release
+	// revealed has the secrets that were rendered into the operations of this plan.
+	revealed mask.Set
 }
 
-// next plans an active run. It does no I/O, and the same arguments give the same plan.
+// next plans an active run. It does no I/O, and the same arguments give the same plan, but for the nonces of what it seals.
 func next(v view, run *provisionrv1.WorkflowRun) plan {
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
@@ -164,7 +169,7 @@ func (p *planner) beginStep() {
 
 // condition evaluates the field "if" of the current step.
 func (p *planner) condition() (bool, error) {
-	r := p.renderer(nil)
+	r := p.revealing(nil)
 	value, known, err := r.reader().Condition(p.spec().GetIf())
 	r.keep(p.spec().GetIf(), err)
 	if !known {
@@ -252,7 +257,7 @@ func (p *planner) advanceOperation() {
 		p.editStep().Handle = out.handle
 	}
 	if out.output != "" || out.done && out.problem == "" {
-		p.setOutput(out.output, out.outputProblem)
+		p.setOutput(out.output, out.outputProblem, out.sealedOutput)
 	}
 	switch {
 	case !out.done:

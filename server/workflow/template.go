@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/mask"
 	"github.com/provisionr/provisionr/internal/meaning"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/tmpl"
@@ -26,6 +27,9 @@ type renderer struct {
 	err     error
 	// forPeople is set for messages.
 	forPeople bool
+	// vault is set if outputs have their secrets, which are then added to revealed.
+	vault    *vault
+	revealed mask.Set
 }
 
 // renderer returns a renderer in which .Machine is m, which may be nil.
@@ -112,6 +116,9 @@ func (r *renderer) data() tmpl.Run {
 
 // keep records the first failure.
 func (r *renderer) keep(template string, err error) {
+	if err != nil && len(r.revealed) > 0 {
+		err = errAfterSecret
+	}
 	if err != nil && r.err == nil {
 		r.err = errs.New(errs.Invalid, "cannot render %q: %w", text.Clip(template, 80), err)
 	}

@@ -61,7 +61,9 @@ func (p *planner) advanceMachines() {
 				result = runstate.Skipped
 			}
 		}
-		p.setOutput(CombinedOutput(lastResults(inState(p.step, runstate.Succeeded))))
+		results := lastResults(inState(p.step, runstate.Succeeded))
+		output, problem := CombinedOutput(p.writtenFor(), results)
+		p.setOutput(output, problem, p.sealCombined(results))
 		p.endStep(result, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
 	case !p.paused():
 		w.beginWave(pending)

@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"context"
+	"encoding/hex"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -84,7 +85,15 @@ func (w *world) lead() {
 	server, around := w.Start(ctx, nil), w.aroundCommit
 	loop := New(Config{
 		Store: w.Store(), Agents: w, Logs: w, Actor: actor{w}, Transport: w.transport, VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
-		Secret: func(*provisionrv1.Secret) ([]byte, error) { return []byte("hunter2\n"), nil },
+		Seal: func(_ string, _ uint64, value []byte) ([]byte, uint64, error) {
+			return hex.AppendEncode(nil, value), 1, nil
+		},
+		Secret: func(s *provisionrv1.Secret) ([]byte, error) {
+			if s.GetMetadata().GetName() == sealedName {
+				return hex.AppendDecode(nil, s.GetCiphertext())
+			}
+			return []byte("hunter2\n"), nil
+		},
 		Commit: func(ctx context.Context, c *raftlogv1.Command) error {
 			size := proto.Size(c)
 			if w.locked(func() { w.committed += size }); size > 8<<20 {

@@ -320,7 +320,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97, 0}
 }
 
 type ConfirmRequest struct {
@@ -2778,7 +2778,11 @@ type Task struct {
 	// The variables in environment that hold secrets, each with the name that replaces its value in the output.
 	Secrets map[string]string `protobuf:"bytes,9,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Start the command only once Desired.hold is in force.
-	Held          bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	// If a later step reads the output: how many bytes of it TaskResult.stdout may have.
+	Passes uint32 `protobuf:"varint,11,opt,name=passes,proto3" json:"passes,omitempty"`
+	// The secrets that the command is given within the output of earlier steps.
+	Masks         []*Mask `protobuf:"bytes,12,rep,name=masks,proto3" json:"masks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2883,6 +2887,20 @@ func (x *Task) GetHeld() bool {
 	return false
 }
 
+func (x *Task) GetPasses() uint32 {
+	if x != nil {
+		return x.Passes
+	}
+	return 0
+}
+
+func (x *Task) GetMasks() []*Mask {
+	if x != nil {
+		return x.Masks
+	}
+	return nil
+}
+
 type TaskResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of running, ended or unknown (the machine restarted, or the command's supervisor was killed).
@@ -2902,7 +2920,9 @@ type TaskResult struct {
 	// The tail of standard output alone.
 	Stdout []byte `protobuf:"bytes,10,opt,name=stdout,proto3" json:"stdout,omitempty"`
 	// How many bytes of standard output precede that tail.
-	StdoutCut     uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
+	StdoutCut uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
+	// Set if the task passes its output on, and a secret of the pool or of Task.masks is in it.
+	Unmasked      *UnmaskedOutput `protobuf:"bytes,12,opt,name=unmasked,proto3" json:"unmasked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3014,6 +3034,145 @@ func (x *TaskResult) GetStdoutCut() uint64 {
 	return 0
 }
 
+func (x *TaskResult) GetUnmasked() *UnmaskedOutput {
+	if x != nil {
+		return x.Unmasked
+	}
+	return nil
+}
+
+// UnmaskedOutput has the fields of a TaskResult in which only Task.secrets are masked. Servers store it encrypted.
+type UnmaskedOutput struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Output    []byte                 `protobuf:"bytes,1,opt,name=output,proto3" json:"output,omitempty"`
+	Stdout    []byte                 `protobuf:"bytes,2,opt,name=stdout,proto3" json:"stdout,omitempty"`
+	StdoutCut uint64                 `protobuf:"varint,3,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
+	// The secrets in it.
+	Masks []*Mask `protobuf:"bytes,4,rep,name=masks,proto3" json:"masks,omitempty"`
+	// Set by the server that joins the outputs of a step's machines: see StepRun.output_problem.
+	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnmaskedOutput) Reset() {
+	*x = UnmaskedOutput{}
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnmaskedOutput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnmaskedOutput) ProtoMessage() {}
+
+func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnmaskedOutput.ProtoReflect.Descriptor instead.
+func (*UnmaskedOutput) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *UnmaskedOutput) GetOutput() []byte {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+func (x *UnmaskedOutput) GetStdout() []byte {
+	if x != nil {
+		return x.Stdout
+	}
+	return nil
+}
+
+func (x *UnmaskedOutput) GetStdoutCut() uint64 {
+	if x != nil {
+		return x.StdoutCut
+	}
+	return 0
+}
+
+func (x *UnmaskedOutput) GetMasks() []*Mask {
+	if x != nil {
+		return x.Masks
+	}
+	return nil
+}
+
+func (x *UnmaskedOutput) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// Mask is a secret text, and what people see in its place.
+type Mask struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Text          []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	Label         string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mask) Reset() {
+	*x = Mask{}
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mask) ProtoMessage() {}
+
+func (x *Mask) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mask.ProtoReflect.Descriptor instead.
+func (*Mask) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *Mask) GetText() []byte {
+	if x != nil {
+		return x.Text
+	}
+	return nil
+}
+
+func (x *Mask) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
 // ReadOutput asks for a part of a task's log, in which secrets are masked.
 type ReadOutput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3031,7 +3190,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3202,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3215,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -3105,7 +3264,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3117,7 +3276,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3130,7 +3289,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -3183,7 +3342,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3354,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3367,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -3251,7 +3410,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3422,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3435,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -3319,7 +3478,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3490,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3503,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -3373,7 +3532,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3544,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3557,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -3429,7 +3588,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3600,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3613,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -3505,7 +3664,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3517,7 +3676,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3530,7 +3689,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Check) GetName() string {
@@ -3619,7 +3778,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3631,7 +3790,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3644,7 +3803,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -3714,7 +3873,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3885,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3898,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Welcome) GetServer() string {
@@ -3784,7 +3943,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3955,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3968,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -3865,7 +4024,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3877,7 +4036,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3890,7 +4049,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Update) GetHash() []byte {
@@ -3949,7 +4108,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4120,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4133,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -4013,7 +4172,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4184,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4197,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -4077,7 +4236,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4248,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4261,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Hold) GetReason() string {
@@ -4139,7 +4298,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4310,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4323,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -4192,7 +4351,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4363,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4376,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -4245,7 +4404,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4416,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4429,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Component) GetHash() []byte {
@@ -4349,7 +4508,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4520,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4533,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -4606,7 +4765,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4777,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4790,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -4684,7 +4843,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4855,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4868,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -4778,7 +4937,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4790,7 +4949,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4803,7 +4962,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *VpnMember) GetName() string {
@@ -4894,7 +5053,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +5065,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +5078,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -4958,7 +5117,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5129,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5142,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *VpnNode) GetName() string {
@@ -5088,7 +5247,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5259,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5272,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -5143,7 +5302,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5155,7 +5314,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5168,7 +5327,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *BakeResult) GetError() string {
@@ -5195,7 +5354,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5207,7 +5366,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5220,7 +5379,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -5286,7 +5445,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5298,7 +5457,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5311,7 +5470,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -5565,7 +5724,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5577,7 +5736,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5590,7 +5749,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Command) GetName() string {
@@ -5713,7 +5872,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5884,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5897,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Timer) GetName() string {
@@ -5795,7 +5954,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5807,7 +5966,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5820,7 +5979,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Certificate) GetPath() string {
@@ -5866,7 +6025,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5878,7 +6037,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5891,7 +6050,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Repository) GetName() string {
@@ -5956,7 +6115,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6127,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6140,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Package) GetName() string {
@@ -6038,7 +6197,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6209,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6222,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Download) GetPath() string {
@@ -6149,7 +6308,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6161,7 +6320,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6174,7 +6333,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Group) GetName() string {
@@ -6219,7 +6378,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +6390,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +6403,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -6286,7 +6445,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6457,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6470,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *KernelModule) GetName() string {
@@ -6345,7 +6504,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6357,7 +6516,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6370,7 +6529,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -6403,7 +6562,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6415,7 +6574,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6428,7 +6587,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -6492,7 +6651,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6504,7 +6663,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6517,7 +6676,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -6552,7 +6711,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6723,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6736,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Route) GetTo() string {
@@ -6614,7 +6773,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6785,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6798,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -6698,7 +6857,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6869,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6882,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *File) GetPath() string {
@@ -6901,7 +7060,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6913,7 +7072,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6926,7 +7085,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -6952,7 +7111,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6964,7 +7123,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6977,7 +7136,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Part) GetLine() string {
@@ -7051,7 +7210,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7063,7 +7222,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7076,7 +7235,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *User) GetName() string {
@@ -7179,7 +7338,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7191,7 +7350,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7204,7 +7363,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -7257,7 +7416,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7269,7 +7428,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7282,7 +7441,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -7351,7 +7510,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7363,7 +7522,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7376,7 +7535,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -7421,7 +7580,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7433,7 +7592,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7446,7 +7605,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Service) GetName() string {
@@ -7565,7 +7724,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7577,7 +7736,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7590,7 +7749,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Dependency) GetPool() string {
@@ -7623,7 +7782,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +7794,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +7807,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -7704,7 +7863,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7716,7 +7875,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7729,7 +7888,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -7774,7 +7933,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7786,7 +7945,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7799,7 +7958,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Member) GetName() string {
@@ -7910,7 +8069,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7922,7 +8081,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7935,7 +8094,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -8062,7 +8221,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8074,7 +8233,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8087,7 +8246,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -8122,7 +8281,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8134,7 +8293,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8147,7 +8306,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -8212,7 +8371,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8224,7 +8383,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8237,7 +8396,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -8312,7 +8471,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8324,7 +8483,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8337,7 +8496,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -8367,7 +8526,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8379,7 +8538,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8392,7 +8551,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -8475,7 +8634,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8487,7 +8646,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8500,7 +8659,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -8571,7 +8730,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8583,7 +8742,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8596,7 +8755,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Exec) GetId() string {
@@ -8636,7 +8795,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8648,7 +8807,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8661,7 +8820,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -8687,7 +8846,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +8858,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +8871,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -8803,7 +8962,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8815,7 +8974,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8828,7 +8987,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Verify) GetId() string {
@@ -8847,7 +9006,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8859,7 +9018,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8872,7 +9031,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -9044,7 +9203,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\tR\aversion\"9\n" +
 	"\x06Reboot\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
-	"\aboot_id\x18\x02 \x01(\tR\x06bootId\"\xe6\x03\n" +
+	"\aboot_id\x18\x02 \x01(\tR\x06bootId\"\xa4\x04\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x14\n" +
@@ -9056,13 +9215,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06cancel\x18\b \x01(\bR\x06cancel\x125\n" +
 	"\asecrets\x18\t \x03(\v2\x1b.agent.v1.Task.SecretsEntryR\asecrets\x12\x12\n" +
 	"\x04held\x18\n" +
-	" \x01(\bR\x04held\x1a>\n" +
+	" \x01(\bR\x04held\x12\x16\n" +
+	"\x06passes\x18\v \x01(\rR\x06passes\x12$\n" +
+	"\x05masks\x18\f \x03(\v2\x0e.agent.v1.MaskR\x05masks\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x03\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
@@ -9077,7 +9238,18 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06stdout\x18\n" +
 	" \x01(\fR\x06stdout\x12\x1d\n" +
 	"\n" +
-	"stdout_cut\x18\v \x01(\x04R\tstdoutCut\"{\n" +
+	"stdout_cut\x18\v \x01(\x04R\tstdoutCut\x124\n" +
+	"\bunmasked\x18\f \x01(\v2\x18.agent.v1.UnmaskedOutputR\bunmasked\"\x9f\x01\n" +
+	"\x0eUnmaskedOutput\x12\x16\n" +
+	"\x06output\x18\x01 \x01(\fR\x06output\x12\x16\n" +
+	"\x06stdout\x18\x02 \x01(\fR\x06stdout\x12\x1d\n" +
+	"\n" +
+	"stdout_cut\x18\x03 \x01(\x04R\tstdoutCut\x12$\n" +
+	"\x05masks\x18\x04 \x03(\v2\x0e.agent.v1.MaskR\x05masks\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"0\n" +
+	"\x04Mask\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\x12\x14\n" +
+	"\x05label\x18\x02 \x01(\tR\x05label\"{\n" +
 	"\n" +
 	"ReadOutput\x12\x12\n" +
 	"\x04task\x18\x01 \x01(\tR\x04task\x12\x16\n" +
@@ -9726,7 +9898,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -9767,236 +9939,241 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Reboot)(nil),                 // 36: agent.v1.Reboot
 	(*Task)(nil),                   // 37: agent.v1.Task
 	(*TaskResult)(nil),             // 38: agent.v1.TaskResult
-	(*ReadOutput)(nil),             // 39: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 40: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 41: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 42: agent.v1.TaskFile
-	(*Examine)(nil),                // 43: agent.v1.Examine
-	(*Examination)(nil),            // 44: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 45: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 46: agent.v1.Check
-	(*Hello)(nil),                  // 47: agent.v1.Hello
-	(*Welcome)(nil),                // 48: agent.v1.Welcome
-	(*Desired)(nil),                // 49: agent.v1.Desired
-	(*Update)(nil),                 // 50: agent.v1.Update
-	(*MemberUpdate)(nil),           // 51: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 52: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 53: agent.v1.Hold
-	(*ComponentRef)(nil),           // 54: agent.v1.ComponentRef
-	(*Want)(nil),                   // 55: agent.v1.Want
-	(*Component)(nil),              // 56: agent.v1.Component
-	(*MachineComponent)(nil),       // 57: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 58: agent.v1.Copy
-	(*CopyProgress)(nil),           // 59: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 60: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 61: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 62: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 63: agent.v1.Recipe
-	(*BakeResult)(nil),             // 64: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 65: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 66: agent.v1.PoolComponent
-	(*Command)(nil),                // 67: agent.v1.Command
-	(*Timer)(nil),                  // 68: agent.v1.Timer
-	(*Certificate)(nil),            // 69: agent.v1.Certificate
-	(*Repository)(nil),             // 70: agent.v1.Repository
-	(*Package)(nil),                // 71: agent.v1.Package
-	(*Download)(nil),               // 72: agent.v1.Download
-	(*Group)(nil),                  // 73: agent.v1.Group
-	(*Ssh)(nil),                    // 74: agent.v1.Ssh
-	(*KernelModule)(nil),           // 75: agent.v1.KernelModule
-	(*Swap)(nil),                   // 76: agent.v1.Swap
-	(*Filesystem)(nil),             // 77: agent.v1.Filesystem
-	(*Networking)(nil),             // 78: agent.v1.Networking
-	(*Route)(nil),                  // 79: agent.v1.Route
-	(*OsPolicy)(nil),               // 80: agent.v1.OsPolicy
-	(*File)(nil),                   // 81: agent.v1.File
-	(*Parts)(nil),                  // 82: agent.v1.Parts
-	(*Part)(nil),                   // 83: agent.v1.Part
-	(*User)(nil),                   // 84: agent.v1.User
-	(*Firewall)(nil),               // 85: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 86: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 87: agent.v1.PortRange
-	(*Service)(nil),                // 88: agent.v1.Service
-	(*Dependency)(nil),             // 89: agent.v1.Dependency
-	(*Initializer)(nil),            // 90: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 91: agent.v1.MemberChunk
-	(*Member)(nil),                 // 92: agent.v1.Member
-	(*Report)(nil),                 // 93: agent.v1.Report
-	(*Reclaim)(nil),                // 94: agent.v1.Reclaim
-	(*Failure)(nil),                // 95: agent.v1.Failure
-	(*Facts)(nil),                  // 96: agent.v1.Facts
-	(*ReportAck)(nil),              // 97: agent.v1.ReportAck
-	(*Proof)(nil),                  // 98: agent.v1.Proof
-	(*ResourceChange)(nil),         // 99: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 100: agent.v1.Exec
-	(*ExecCancel)(nil),             // 101: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 102: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 103: agent.v1.Verify
-	(*VerifyDone)(nil),             // 104: agent.v1.VerifyDone
-	nil,                            // 105: agent.v1.Task.EnvironmentEntry
-	nil,                            // 106: agent.v1.Task.SecretsEntry
-	nil,                            // 107: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 108: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 109: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 110: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 111: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 112: agent.v1.Command.EnvironmentEntry
-	nil,                            // 113: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 114: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 115: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 116: google.protobuf.Duration
+	(*UnmaskedOutput)(nil),         // 39: agent.v1.UnmaskedOutput
+	(*Mask)(nil),                   // 40: agent.v1.Mask
+	(*ReadOutput)(nil),             // 41: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 42: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 43: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 44: agent.v1.TaskFile
+	(*Examine)(nil),                // 45: agent.v1.Examine
+	(*Examination)(nil),            // 46: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 47: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 48: agent.v1.Check
+	(*Hello)(nil),                  // 49: agent.v1.Hello
+	(*Welcome)(nil),                // 50: agent.v1.Welcome
+	(*Desired)(nil),                // 51: agent.v1.Desired
+	(*Update)(nil),                 // 52: agent.v1.Update
+	(*MemberUpdate)(nil),           // 53: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 54: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 55: agent.v1.Hold
+	(*ComponentRef)(nil),           // 56: agent.v1.ComponentRef
+	(*Want)(nil),                   // 57: agent.v1.Want
+	(*Component)(nil),              // 58: agent.v1.Component
+	(*MachineComponent)(nil),       // 59: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 60: agent.v1.Copy
+	(*CopyProgress)(nil),           // 61: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 62: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 63: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 64: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 65: agent.v1.Recipe
+	(*BakeResult)(nil),             // 66: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 67: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 68: agent.v1.PoolComponent
+	(*Command)(nil),                // 69: agent.v1.Command
+	(*Timer)(nil),                  // 70: agent.v1.Timer
+	(*Certificate)(nil),            // 71: agent.v1.Certificate
+	(*Repository)(nil),             // 72: agent.v1.Repository
+	(*Package)(nil),                // 73: agent.v1.Package
+	(*Download)(nil),               // 74: agent.v1.Download
+	(*Group)(nil),                  // 75: agent.v1.Group
+	(*Ssh)(nil),                    // 76: agent.v1.Ssh
+	(*KernelModule)(nil),           // 77: agent.v1.KernelModule
+	(*Swap)(nil),                   // 78: agent.v1.Swap
+	(*Filesystem)(nil),             // 79: agent.v1.Filesystem
+	(*Networking)(nil),             // 80: agent.v1.Networking
+	(*Route)(nil),                  // 81: agent.v1.Route
+	(*OsPolicy)(nil),               // 82: agent.v1.OsPolicy
+	(*File)(nil),                   // 83: agent.v1.File
+	(*Parts)(nil),                  // 84: agent.v1.Parts
+	(*Part)(nil),                   // 85: agent.v1.Part
+	(*User)(nil),                   // 86: agent.v1.User
+	(*Firewall)(nil),               // 87: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 88: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 89: agent.v1.PortRange
+	(*Service)(nil),                // 90: agent.v1.Service
+	(*Dependency)(nil),             // 91: agent.v1.Dependency
+	(*Initializer)(nil),            // 92: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 93: agent.v1.MemberChunk
+	(*Member)(nil),                 // 94: agent.v1.Member
+	(*Report)(nil),                 // 95: agent.v1.Report
+	(*Reclaim)(nil),                // 96: agent.v1.Reclaim
+	(*Failure)(nil),                // 97: agent.v1.Failure
+	(*Facts)(nil),                  // 98: agent.v1.Facts
+	(*ReportAck)(nil),              // 99: agent.v1.ReportAck
+	(*Proof)(nil),                  // 100: agent.v1.Proof
+	(*ResourceChange)(nil),         // 101: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 102: agent.v1.Exec
+	(*ExecCancel)(nil),             // 103: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 104: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 105: agent.v1.Verify
+	(*VerifyDone)(nil),             // 106: agent.v1.VerifyDone
+	nil,                            // 107: agent.v1.Task.EnvironmentEntry
+	nil,                            // 108: agent.v1.Task.SecretsEntry
+	nil,                            // 109: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 110: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 111: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 112: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 113: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 114: agent.v1.Command.EnvironmentEntry
+	nil,                            // 115: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 116: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 117: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 118: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	115, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	115, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	117, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	117, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	47,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	55,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	93,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	102, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	104, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	49,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	57,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	95,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	104, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	106, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	48,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	49,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	56,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	100, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	101, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	103, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	97,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	50,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	51,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	58,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	102, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	103, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	105, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	99,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	50,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	52,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
 	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
 	33,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
 	35,  // 24: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
 	36,  // 25: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	43,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	45,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
 	37,  // 27: agent.v1.Ask.task:type_name -> agent.v1.Task
-	39,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	41,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
 	25,  // 29: agent.v1.Ask.measure:type_name -> agent.v1.Measure
 	29,  // 30: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
 	32,  // 31: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
 	34,  // 32: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	44,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	46,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
 	38,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	40,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	42,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
 	26,  // 36: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	115, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	117, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
 	28,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
 	27,  // 39: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	115, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	117, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
 	5,   // 41: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	49,  // 42: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	56,  // 43: agent.v1.Preview.components:type_name -> agent.v1.Component
-	99,  // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	99,  // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	105, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	116, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	116, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	106, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	42,  // 50: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	115, // 51: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	115, // 52: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	116, // 53: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	41,  // 54: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	46,  // 55: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	45,  // 56: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	116, // 57: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	115, // 58: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	115, // 59: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 60: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	54,  // 61: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	53,  // 62: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	54,  // 63: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	53,  // 64: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	51,  // 65: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	92,  // 66: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	115, // 67: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	65,  // 68: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	107, // 69: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	60,  // 70: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	108, // 71: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	58,  // 72: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	62,  // 73: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	57,  // 74: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	66,  // 75: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	70,  // 76: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	71,  // 77: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	81,  // 78: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	84,  // 79: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	116, // 80: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	85,  // 81: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	88,  // 82: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	109, // 83: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	72,  // 84: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	73,  // 85: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	74,  // 86: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	110, // 87: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	75,  // 88: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	76,  // 89: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	77,  // 90: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	78,  // 91: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	80,  // 92: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 93: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	46,  // 94: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	67,  // 95: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	68,  // 96: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	69,  // 97: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	111, // 98: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	112, // 99: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	116, // 100: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	113, // 101: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	116, // 102: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	114, // 103: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	79,  // 104: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	82,  // 105: agent.v1.File.parts:type_name -> agent.v1.Parts
-	83,  // 106: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	86,  // 107: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	86,  // 108: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	87,  // 109: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	89,  // 110: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	90,  // 111: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	116, // 112: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	92,  // 113: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	98,  // 114: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	99,  // 115: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	96,  // 116: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	95,  // 117: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	94,  // 118: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	59,  // 119: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 120: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 121: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	1,   // 122: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	95,  // 123: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	115, // 124: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	95,  // 125: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	116, // 126: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 127: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 128: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 129: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 130: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 131: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 132: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 133: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 134: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 135: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 136: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 137: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 138: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 139: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 140: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 141: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 142: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 143: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 144: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	136, // [136:145] is the sub-list for method output_type
-	127, // [127:136] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	51,  // 42: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	58,  // 43: agent.v1.Preview.components:type_name -> agent.v1.Component
+	101, // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	101, // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	107, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	118, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	118, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	108, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	40,  // 50: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	44,  // 51: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	117, // 52: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	117, // 53: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	39,  // 54: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	40,  // 55: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	118, // 56: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	43,  // 57: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	48,  // 58: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	47,  // 59: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	118, // 60: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	117, // 61: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	117, // 62: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 63: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	56,  // 64: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	55,  // 65: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	56,  // 66: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	55,  // 67: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	53,  // 68: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	94,  // 69: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	117, // 70: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	67,  // 71: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	109, // 72: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	62,  // 73: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	110, // 74: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	60,  // 75: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	64,  // 76: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	59,  // 77: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	68,  // 78: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	72,  // 79: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	73,  // 80: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	83,  // 81: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	86,  // 82: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	118, // 83: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	87,  // 84: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	90,  // 85: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	111, // 86: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	74,  // 87: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	75,  // 88: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	76,  // 89: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	112, // 90: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	77,  // 91: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	78,  // 92: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	79,  // 93: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	80,  // 94: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	82,  // 95: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 96: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	48,  // 97: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	69,  // 98: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	70,  // 99: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	71,  // 100: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	113, // 101: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	114, // 102: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	118, // 103: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	115, // 104: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	118, // 105: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	116, // 106: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	81,  // 107: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	84,  // 108: agent.v1.File.parts:type_name -> agent.v1.Parts
+	85,  // 109: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	88,  // 110: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	88,  // 111: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	89,  // 112: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	91,  // 113: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	92,  // 114: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	118, // 115: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	94,  // 116: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	100, // 117: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	101, // 118: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	98,  // 119: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	97,  // 120: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	96,  // 121: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	61,  // 122: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 123: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 124: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	1,   // 125: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	97,  // 126: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	117, // 127: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	97,  // 128: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	118, // 129: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 130: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 131: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 132: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 133: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 134: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 135: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 136: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 137: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 138: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 139: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 140: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 141: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 142: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 143: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 144: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 145: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 146: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 147: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	139, // [139:148] is the sub-list for method output_type
+	130, // [130:139] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10045,7 +10222,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[78].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[80].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -10054,11 +10231,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[81].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[90].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[95].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[99].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[83].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[87].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[92].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[101].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -10070,7 +10247,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   112,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1803,6 +1803,8 @@ type StepRun struct {
 	Warnings []string `protobuf:"bytes,16,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Why later steps cannot read the output whole, if they cannot.
 	OutputProblem string `protobuf:"bytes,17,opt,name=output_problem,json=outputProblem,proto3" json:"output_problem,omitempty"`
+	// The output with its secrets, encrypted, if it has any. The API never returns it.
+	SealedOutput  []byte `protobuf:"bytes,18,opt,name=sealed_output,json=sealedOutput,proto3" json:"sealed_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1947,6 +1949,13 @@ func (x *StepRun) GetOutputProblem() string {
 		return x.OutputProblem
 	}
 	return ""
+}
+
+func (x *StepRun) GetSealedOutput() []byte {
+	if x != nil {
+		return x.SealedOutput
+	}
+	return nil
 }
 
 // MachineRun is the progress of a machine in a step.
@@ -2097,7 +2106,9 @@ type CommandResult struct {
 	// The end of standard output, if a later step reads it.
 	Stdout []byte `protobuf:"bytes,10,opt,name=stdout,proto3" json:"stdout,omitempty"`
 	// How many bytes of standard output precede that end.
-	StdoutCut     uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
+	StdoutCut uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
+	// That end with its secrets, encrypted, if it has any. The API never returns it.
+	SealedOutput  []byte `protobuf:"bytes,12,opt,name=sealed_output,json=sealedOutput,proto3" json:"sealed_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2207,6 +2218,13 @@ func (x *CommandResult) GetStdoutCut() uint64 {
 		return x.StdoutCut
 	}
 	return 0
+}
+
+func (x *CommandResult) GetSealedOutput() []byte {
+	if x != nil {
+		return x.SealedOutput
+	}
+	return nil
 }
 
 // CollectedFile is a file that was collected from a machine.
@@ -2901,7 +2919,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
 	"\fStepMachines\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\tR\x05names\"\xa4\x04\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\xcf\x04\n" +
 	"\aStepRun\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2919,7 +2937,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x04gate\x18\x0e \x01(\v2\x13.provisionr.v1.GateR\x04gate\x12\x16\n" +
 	"\x06handle\x18\x0f \x01(\tR\x06handle\x12 \n" +
 	"\bwarnings\x18\x10 \x03(\tB\x04\xb0\xed\x18\x06R\bwarnings\x12+\n" +
-	"\x0eoutput_problem\x18\x11 \x01(\tB\x04\xb0\xed\x18\x06R\routputProblem\"\xfd\x02\n" +
+	"\x0eoutput_problem\x18\x11 \x01(\tB\x04\xb0\xed\x18\x06R\routputProblem\x12)\n" +
+	"\rsealed_output\x18\x12 \x01(\fB\x04\xb0\xed\x18\aR\fsealedOutput\"\xfd\x02\n" +
 	"\n" +
 	"MachineRun\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -2933,7 +2952,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bdeadline\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x126\n" +
 	"\aresults\x18\n" +
 	" \x03(\v2\x1c.provisionr.v1.CommandResultR\aresults\x12\x17\n" +
-	"\aboot_id\x18\v \x01(\tR\x06bootId\"\x82\x03\n" +
+	"\aboot_id\x18\v \x01(\tR\x06bootId\"\xad\x03\n" +
 	"\rCommandResult\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x12\n" +
 	"\x04exit\x18\x02 \x01(\x05R\x04exit\x12\x16\n" +
@@ -2947,7 +2966,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x06stdout\x18\n" +
 	" \x01(\fB\x04\xb0\xed\x18\x06R\x06stdout\x12#\n" +
 	"\n" +
-	"stdout_cut\x18\v \x01(\x04B\x04\xb0\xed\x18\x06R\tstdoutCut\"a\n" +
+	"stdout_cut\x18\v \x01(\x04B\x04\xb0\xed\x18\x06R\tstdoutCut\x12)\n" +
+	"\rsealed_output\x18\f \x01(\fB\x04\xb0\xed\x18\aR\fsealedOutput\"a\n" +
 	"\rCollectedFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
