@@ -33,7 +33,7 @@ func NewScale(o *session.Options) *cobra.Command {
 
 When a pool shrinks, machines that are out of service are removed first, then those with the highest
 numbers. To choose the machine, use "provisionr machine remove". Without --yes, the command shows
-what is lost, and at a terminal asks for confirmation.
+what is lost, and asks for confirmation unless a script runs it.
 
 In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
 spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
@@ -44,7 +44,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			return errs.New(errs.Invalid, "cannot scale pool %s: %q is not a number of machines", args[0], args[1])
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			if !yes && render.IsTerminal(o.Streams.In) {
+			if !yes && session.Typed(o.Streams) {
 				if err := previewScaling(ctx, c, o.Streams, text, args[0], uint32(n)); err != nil {
 					return err
 				}

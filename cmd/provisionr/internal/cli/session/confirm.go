@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -40,12 +41,18 @@ func Confirm(ctx context.Context, s render.Streams, yes bool, question string) e
 	}
 }
 
-// Asking makes a command ask a question about its first argument, but only at a terminal: scripts run it without --yes,
+// Typed reports whether a person typed the command. A script that was started from a terminal has that as its input too, but only an
+// interactive shell makes a command the leader of its process group.
+func Typed(s render.Streams) bool {
+	return render.IsTerminal(s.In) && syscall.Getpgrp() == syscall.Getpid()
+}
+
+// Asking makes a command ask a question about its first argument, but only if it was [Typed]: scripts run it without --yes,
 // and their logs get the loss instead.
 func (o *Options) Asking(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
 	yes, run := cmd.Flags().BoolP("yes", "y", false, "skip the confirmation prompt"), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		script := !render.IsTerminal(o.Streams.In)
+		script := !Typed(o.Streams)
 		question := fmt.Sprintf("%s %s %s? %s.", verb, kind, args[0], strings.ToUpper(loss[:1])+loss[1:])
 		if err := Confirm(cmd.Context(), o.Streams, *yes || script, question); err != nil {
 			return err

@@ -144,7 +144,7 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			text, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
-			if !yes && render.IsTerminal(o.Streams.In) {
+			if !yes && session.Typed(o.Streams) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
 				if err := preview.ConfirmDeletion(ctx, c, o.Streams, text, deletions, nil, false, question); err != nil {
 					return err
