@@ -85,6 +85,30 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 	return objects, nil
 }
 
+// ParseVariables reads a file with a YAML map of variables. Its limits and errors are those of a manifest.
+func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
+	const hint = "write one NAME: VALUE on each line"
+	found, problems := roots(s, newAllowance(nil, Options{}))
+	var variables []compose.Variable
+	for i, root := range found {
+		p := Problem{File: s.Name, Line: root.Line, Column: root.Column}
+		switch {
+		case i > 0:
+			p.Message, p.Hint = "the file has more than one YAML document", "remove the line ---, or use a --var-file for each"
+		case root.Kind != yaml.MappingNode:
+			p.Message, p.Hint = "the variables are not a YAML map", hint
+		default:
+			variables = compose.Variables(root)
+			continue
+		}
+		problems = append(problems, p)
+	}
+	if len(problems) == 0 && len(variables) == 0 {
+		warn(Problem{File: s.Name, Message: "the file sets no variables, so the pools keep the manifest's values", Hint: hint})
+	}
+	return variables, problems.err()
+}
+
 // documents decodes files. It returns the problems of the files as a whole; each document holds its own.
 func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs []*document, problems Problems) {
 	var applied, bases []*yaml.Node
@@ -122,7 +146,7 @@ func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs [
 // roots returns the YAML documents of a file, up to its first syntax error.
 func roots(s Source, left *allowance) (found []*yaml.Node, _ Problems) {
 	if len(s.Data) > maxBytes {
-		return nil, Problems{{File: s.Name, Message: "the file is larger than 8 MiB"}}
+		return nil, Problems{{File: s.Name, Message: "the file is larger than 8 MiB", Hint: "split it, or move large content to spec.downloads"}}
 	}
 	data, problem := normalizeEncoding(s)
 	if problem != nil {

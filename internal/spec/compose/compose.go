@@ -6,7 +6,6 @@ package compose
 
 import (
 	"fmt"
-	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -46,6 +45,10 @@ type Set struct {
 	// pools are by their documents, and named has the first of each name.
 	pools map[*yaml.Node]*pool
 	named map[string]*pool
+	// variables has the last of each name in Inputs.Variables.
+	variables map[string]Variable
+	// reported holds the nodes and messages of Problems.
+	reported map[Problem]bool
 	// declared holds the names of Inputs.Variables that a pool has.
 	declared    map[string]bool
 	visited     int
@@ -69,7 +72,13 @@ const (
 
 // New returns the set of the pools among documents.
 func New(documents []*yaml.Node, inputs Inputs, limits Limits) *Set {
-	s := &Set{inputs: inputs, limits: limits, pools: map[*yaml.Node]*pool{}, named: map[string]*pool{}, declared: map[string]bool{}}
+	s := &Set{
+		inputs: inputs, limits: limits, pools: map[*yaml.Node]*pool{}, named: map[string]*pool{},
+		variables: map[string]Variable{}, reported: map[Problem]bool{}, declared: map[string]bool{},
+	}
+	for _, v := range inputs.Variables {
+		s.variables[v.name.Value] = v
+	}
 	for _, root := range documents {
 		p := &pool{name: tree.Child(root, "metadata", "name").Value, spec: tree.Child(root, "spec")}
 		if tree.Child(root, "kind").Value != "Pool" || p.spec.Kind != yaml.MappingNode {
@@ -102,7 +111,8 @@ func (s *Set) Complete(root *yaml.Node) (result *yaml.Node, visited int) {
 func (s *Set) complain(at *yaml.Node, path, hint, format string, args ...any) {
 	p := Problem{At: at, Path: path, Message: fmt.Sprintf(format, args...), Hint: hint}
 	// The pools that inherit a fault would each repeat it.
-	if !slices.ContainsFunc(s.Problems, func(q Problem) bool { return q.At == at && q.Message == p.Message }) {
+	if key := (Problem{At: at, Message: p.Message}); !s.reported[key] {
+		s.reported[key] = true
 		s.Problems = append(s.Problems, p)
 	}
 }

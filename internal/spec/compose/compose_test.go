@@ -1,6 +1,7 @@
 package compose_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -79,13 +80,44 @@ func TestSourceIsRefusedWithoutAReader(t *testing.T) {
 	}
 }
 
+func TestValuesFileIsReportedLikeAManifest(t *testing.T) {
+	var many strings.Builder
+	for i := range 90_000 {
+		fmt.Fprintf(&many, "k%d: x\n", i)
+	}
+	for text, want := range map[string]string{
+		"":                         "warning: v.yaml: the file sets no variables",
+		"---\n# s: y\n":            "warning: v.yaml: the file sets no variables",
+		"{}":                       "warning: v.yaml: the file sets no variables",
+		"\n- s\n":                  "v.yaml:2:1: the variables are not a YAML map (write",
+		"s: a\n---\ns: b\n":        "v.yaml:3:1: the file has more than one YAML document (remove",
+		"s: a\nt: @b\n":            "v.yaml:2:1: this is not YAML: found character that cannot start any token (quote",
+		many.String():              `v.yaml:1:1: no pool declares the variable "k0" (correct`,
+		strings.Repeat("#", 9<<20): "v.yaml: the file is larger than 8 MiB (split",
+	} {
+		var got string
+		warn := func(p spec.Problem) { got = "warning: " + p.String() }
+		variables, err := spec.ParseVariables(spec.Source{Name: "v.yaml", Data: []byte(text)}, warn)
+		if err == nil {
+			options := spec.Options{Inputs: compose.Inputs{Variables: variables}}
+			_, err = spec.ParseAll([]spec.Source{pool("a", onDebian+`variables: {s: x}`)}, options)
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("%.20q: got %.200q, want %q", text, got, want)
+		}
+	}
+}
+
 func FuzzValues(f *testing.F) {
 	for _, seed := range []string{"a.size=2", "a.variables={l: &x [*x]}", "l=[1, {a: 0644}]", "s: [x]\nl: *y", "a.extends=a"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		var inputs compose.Inputs
-		inputs.Variables, _ = compose.ParseVariables("values.yaml", []byte(text))
+		inputs.Variables, _ = spec.ParseVariables(spec.Source{Name: "values.yaml", Data: []byte(text)}, func(spec.Problem) {})
 		if variable, err := compose.ParseVariable(text); err == nil {
 			inputs.Variables = append(inputs.Variables, variable)
 		}

@@ -1,9 +1,6 @@
 package compose
 
 import (
-	"bytes"
-	"errors"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -54,24 +51,12 @@ func ParseVariable(argument string) (Variable, error) {
 	return Variable{name: tree.Text(name, at), value: tree.Text(text, at), structured: parseArgument(text, origin)}, nil
 }
 
-// ParseVariables reads a file with a YAML map of variables.
-func ParseVariables(file string, data []byte) (variables []Variable, err error) {
-	var document yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
-		return nil, nil
-	} else if err != nil {
-		return nil, errs.New(errs.Invalid, "cannot read the variables in %s: %w", file, err)
-	}
-	root := tree.Stamp(document.Content[0], file)
-	if root.Kind != yaml.MappingNode || !errors.Is(decoder.Decode(&yaml.Node{}), io.EOF) {
-		return nil, errs.New(errs.Invalid, "cannot read the variables in %s: it is not one YAML map", file).
-			WithHint("write one NAME: VALUE on each line")
-	}
+// Variables returns the entries of a YAML map.
+func Variables(root *yaml.Node) (variables []Variable) {
 	for pair := range slices.Chunk(root.Content, 2) {
 		variables = append(variables, Variable{name: pair[0], value: pair[1]})
 	}
-	return variables, nil
+	return variables
 }
 
 // parseArgument returns nil if the text is empty or not YAML.
@@ -111,12 +96,17 @@ func (s *Set) setFields() {
 }
 
 func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
-	declared := tree.Child(spec, "variables")
-	for _, v := range s.inputs.Variables {
-		old, value := tree.Child(declared, v.name.Value), v.value
-		if old.Kind == 0 {
+	declared := *tree.Child(spec, "variables")
+	if declared.Kind != yaml.MappingNode || len(s.variables) == 0 {
+		return spec
+	}
+	declared.Content = slices.Clone(declared.Content)
+	for pair := range slices.Chunk(declared.Content, 2) {
+		v, given := s.variables[pair[0].Value]
+		if !given {
 			continue
 		}
+		old, value := tree.Unaliased(pair[1]), v.value
 		s.declared[v.name.Value] = true
 		if tree.Structured(old) && v.structured != nil {
 			value = v.structured
@@ -125,9 +115,9 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 			s.complain(v.name, "", "write it like [a, b] or {a: 1}", "variable %s must be a list or a map, as in the manifest", v.name.Value)
 			continue
 		}
-		spec = tree.With(spec, "variables", tree.With(tree.Child(spec, "variables"), v.name.Value, value))
+		pair[1] = value
 	}
-	return spec
+	return tree.With(spec, "variables", &declared)
 }
 
 // RefuseUndeclared adds a problem for each variable of the inputs that no completed pool has. It is probably misspelt.

@@ -61,7 +61,8 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 	if len(f.files) == 0 {
 		return nil, errs.New(errs.Invalid, "cannot read a manifest: none is given").WithHint("pass a file with -f; `provisionr init` writes one to start from")
 	}
-	inputs, err := f.inputs()
+	warn := func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
+	inputs, err := f.inputs(warn)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +84,6 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 			sources = append(sources, m)
 		}
 	}
-	warn := func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
 	f.places = map[*provisionrv1.Object]string{}
 	objects, err := spec.ParseAll(sources, spec.Options{Inputs: inputs, Warn: warn, Files: f.places})
 	if err != nil {
@@ -93,7 +93,7 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 }
 
 // inputs returns what the flags add to the manifests.
-func (f *manifestFlags) inputs() (compose.Inputs, error) {
+func (f *manifestFlags) inputs(warn func(spec.Problem)) (compose.Inputs, error) {
 	inputs := compose.Inputs{Read: f.sources.Read}
 	for _, argument := range f.sets {
 		field, err := compose.ParseField(argument)
@@ -107,7 +107,7 @@ func (f *manifestFlags) inputs() (compose.Inputs, error) {
 		if err != nil {
 			return inputs, errs.New(errs.NotFound, "cannot read the variables: %w", err)
 		}
-		variables, err := compose.ParseVariables(file, data)
+		variables, err := spec.ParseVariables(spec.Source{Name: file, Data: data}, warn)
 		if err != nil {
 			return inputs, err
 		}
