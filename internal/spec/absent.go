@@ -20,6 +20,8 @@ const (
 	providersPath = "spec.providers"
 )
 
+func daysPath(window int) string { return at("spec.rollout.windows", window) + ".days" }
+
 func openLists(s *provisionrv1.PoolSpec) []openList {
 	firewall, windows := s.GetFirewall(), s.GetRollout().GetWindows()
 	lists := []openList{
@@ -31,7 +33,7 @@ func openLists(s *provisionrv1.PoolSpec) []openList {
 		lists = append(lists, openList{providersPath, "name at least one provider, or omit it for the provider local", len(s.GetProviders())})
 	}
 	for i, w := range windows {
-		lists = append(lists, openList{at("spec.rollout.windows", i) + ".days", "leave it out for every day", len(w.GetDays())})
+		lists = append(lists, openList{daysPath(i), "leave it out for every day", len(w.GetDays())})
 	}
 	return lists
 }
@@ -42,19 +44,21 @@ func (d *document) given(path string) bool {
 	return ok
 }
 
-func (d *document) refuseEmpty(lists []openList) {
-	for _, l := range lists {
-		if l.items == 0 && d.given(l.path) {
-			d.complain(l.path, l.hint, "is an empty list")
-		}
+// emptyLists returns the open lists that are written as [].
+func (d *document) emptyLists(s *provisionrv1.PoolSpec) []openList {
+	return slices.DeleteFunc(openLists(s), func(l openList) bool { return l.items > 0 || !d.given(l.path) })
+}
+
+func (d *document) refuseEmpty(s *provisionrv1.PoolSpec) {
+	for _, l := range d.emptyLists(s) {
+		d.complain(l.path, l.hint, "is an empty list")
 	}
 }
 
-// CompleteFromJSON treats absent and empty fields as [Parse] does, in an object that protojson has decoded. written is its pool as
-// encoding/json decodes it. stored returns the existing pools by name.
+// CompleteFromJSON tells absent fields from empty ones, in an object that protojson has decoded. written is its pool as encoding/json
+// decodes it. stored returns the existing pools by name.
 //
-// What the API has returned can be sent back, although it has [] for every unset list. It is recognized by keepSize: false, which
-// people have no reason to write. There, an empty list is refused only if it lifts a restriction of the stored pool.
+// The API and generated clients write [] for an unset list, so that is refused only if it lifts a restriction of the stored pool.
 func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[string]*provisionrv1.Pool, error)) error {
 	s := o.GetPool().GetSpec()
 	if s == nil {
@@ -63,21 +67,37 @@ func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[st
 	d := newDocument("", newAllowance(nil, Options{}))
 	d.object = o
 	d.noteGiven(written, o.GetPool().ProtoReflect().Descriptor(), "")
-	lists := openLists(s)
-	if d.given("spec.keepSize") && !s.KeepSize {
+	s.KeepSize = s.KeepSize || !d.given("spec.size")
+	for _, l := range d.emptyLists(s) {
 		pools, err := stored()
 		if err != nil {
 			return err
 		}
-		restricted := map[string]bool{sshFromPath: true, providersPath: true} // They have defaults, so the API never returns them empty.
-		for _, l := range openLists(pools[Name(o)].GetSpec()) {
-			restricted[l.path] = restricted[l.path] || l.items > 0
+		if restrictions(pools[Name(o)].GetSpec(), s)[l.path] {
+			d.complain(l.path, l.hint, "is an empty list, which would lift a restriction that the pool has")
 		}
-		lists = slices.DeleteFunc(lists, func(l openList) bool { return !restricted[l.path] })
 	}
-	s.KeepSize = s.KeepSize || !d.given("spec.size")
-	d.refuseEmpty(lists)
 	return d.problems.err()
+}
+
+// restrictions tells for the path of each open list of a new spec whether the stored one restricts anything there.
+func restrictions(stored, next *provisionrv1.PoolSpec) map[string]bool {
+	restricted := map[string]bool{}
+	for _, l := range openLists(stored) {
+		restricted[l.path] = l.items > 0
+	}
+	if slices.Contains(stored.GetFirewall().GetSshFrom(), "any") {
+		restricted[sshFromPath] = false
+	}
+	// A daily window may only have moved in its list.
+	for i, w := range next.GetRollout().GetWindows() {
+		for _, old := range stored.GetRollout().GetWindows() {
+			if len(old.GetDays()) == 0 && old.GetFrom() == w.GetFrom() && old.GetTo() == w.GetTo() {
+				restricted[daysPath(i)] = false
+			}
+		}
+	}
+	return restricted
 }
 
 // noteGiven records the fields of a JSON value under the names that manifests use. As in protojson, null is absent.

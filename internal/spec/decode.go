@@ -50,7 +50,7 @@ func decode(d *document, root *yaml.Node) {
 	dec.message(root, Message(d.object).ProtoReflect(), "", 0)
 	if s := d.object.GetPool().GetSpec(); s != nil {
 		s.KeepSize = !d.given("spec.size")
-		d.refuseEmpty(openLists(s))
+		d.refuseEmpty(s)
 	}
 }
 

@@ -30,15 +30,23 @@ func TestScaleNeedsASize(t *testing.T) {
 	c.expect(200, `POST /v1/pools/web:scale {"size": 0}`)
 }
 
-func TestEmptyListsThatAllowEverythingAreRefused(t *testing.T) {
+func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 	c := newRESTCaller(t)
-	c.commit(pool("web", 2))
+	const (
+		unset  = `"providers": [], "firewall": {"sshFrom": [], "egress": []}, "rollout": {"windows": []},`
+		daily  = `{"days": [], "from": "02:00", "to": "03:00"}`
+		weekly = `{"days": ["sun"], "from": "04:00", "to": "06:00"}`
+		closed = `"firewall": {"sshFrom": ["192.0.2.1"], "egress": [{"name": "dns", "ports": ["53"], "to": ["any"]}]},`
+	)
+	windows := func(list ...string) string { return `"rollout": {"windows": [` + strings.Join(list, ",") + `]},` }
+	for _, fields := range []string{unset, unset, windows(weekly, daily), windows(daily, weekly), closed + windows(weekly)} {
+		c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, fields))
+	}
 	for fields, path := range map[string]string{
 		`"firewall": {"sshFrom": []},`:                    "spec.firewall.sshFrom",
 		`"firewall": {"ssh_from": []},`:                   "spec.firewall.sshFrom",
 		`"keepSize": false, "firewall": {"sshFrom": []},`: "spec.firewall.sshFrom",
 		`"firewall": {"egress": []},`:                     "spec.firewall.egress",
-		`"keepSize": false, "providers": [],`:             "spec.providers",
 		`"rollout": {"windows": []},`:                     "spec.rollout.windows",
 		`"rollout": {"windows": [{"days": []}]},`:         "spec.rollout.windows[0].days",
 	} {

@@ -76,7 +76,7 @@ func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body 
 		return errs.New(errs.Invalid, "cannot read the request: %w", err)
 	}
 	visible := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
-		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
+		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 		byName := map[string]*provisionrv1.Pool{}
 		for _, p := range list.GetPools() {
 			byName[p.GetMetadata().GetName()] = p
