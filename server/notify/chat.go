@@ -9,27 +9,31 @@ import (
 
 // formatOf chooses a format by the host of a webhook. Mattermost runs on its users' own hosts, so it has to be named.
 func formatOf(u *url.URL) Format {
-	within := func(domains ...string) bool {
-		for _, domain := range domains {
-			if strings.HasSuffix("."+strings.ToLower(u.Hostname()), "."+domain) {
-				return true
-			}
-		}
-		return false
-	}
 	switch {
-	case within("chat.googleapis.com"):
+	case within(u, "chat.googleapis.com"):
 		return GoogleChat
-	case within("api.powerplatform.com", "logic.azure.com", "webhook.office.com"):
+	case runsFlows(u), within(u, "webhook.office.com"):
 		return Teams
-	case within("hooks.slack.com", "hooks.slack-gov.com") && strings.HasPrefix(u.Path, "/services/"):
+	case within(u, "hooks.slack.com", "hooks.slack-gov.com") && strings.HasPrefix(u.Path, "/services/"):
 		return Slack // The other paths start Slack's workflows, whose authors choose the fields.
-	case within("discord.com", "discordapp.com") && !strings.HasSuffix(u.Path, "/slack"):
+	case within(u, "discord.com", "discordapp.com") && !strings.HasSuffix(u.Path, "/slack"):
 		return Discord
-	case within("discord.com", "discordapp.com"):
+	case within(u, "discord.com", "discordapp.com"):
 		return Slack
 	}
 	return JSON
+}
+
+// runsFlows reports whether a host runs both the workflows of Teams, which need a card, and users' own, which read the format JSON.
+func runsFlows(u *url.URL) bool { return within(u, "api.powerplatform.com", "logic.azure.com") }
+
+func within(u *url.URL, domains ...string) bool {
+	for _, domain := range domains {
+		if strings.HasSuffix("."+strings.ToLower(u.Hostname()), "."+domain) {
+			return true
+		}
+	}
+	return false
 }
 
 type object = map[string]any

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -73,7 +74,7 @@ func TestChatMessagesKeepTextInert(t *testing.T) {
 		Slack:   `{"mrkdwn":false,"text":"c: ` + "```" + ` &lt;!channel&gt; &lt;users/all&gt;\nhttps://s1/runs/a-1"`,
 		Teams:   `<users/all>","type":"TextRun"}`,
 	} {
-		if got := string(webhook{format: format}.encode(n)); !strings.Contains(got, want) {
+		if got := string(webhook{u: &url.URL{}, format: format}.encode(n)); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s in it", format, got, want)
 		}
 	}
@@ -126,4 +127,14 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 			t.Errorf("got %v after %s, want success after 90s", err, time.Since(start))
 		}
 	})
+}
+
+func TestLogicAppGetsTheFieldsBesideTheCard(t *testing.T) {
+	u := &url.URL{Host: "a.logic.azure.com"}
+	got := string(webhook{u: u, format: formatOf(u)}.encode(Notice{Pool: "web", State: "halted"}))
+	for _, want := range []string{`"pool":"web"`, `"state":"halted"`, `"type":"message"`, `"AdaptiveCard"`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%s lacks %s", got, want)
+		}
+	}
 }

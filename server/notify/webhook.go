@@ -3,6 +3,7 @@ package notify
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -59,10 +60,18 @@ type body struct {
 	Workflow   string   `json:"workflow,omitempty"`
 	Run        string   `json:"run,omitempty"`
 	URL        string   `json:"url,omitempty"`
+	card
+}
+
+// card holds the fields of the format Teams.
+type card struct {
+	Type        string          `json:"type,omitempty"`
+	Attachments json.RawMessage `json:"attachments,omitempty"`
 }
 
 func (w webhook) encode(n Notice) []byte {
-	if c, ok := chatOf(w.format); ok {
+	c, isChat := chatOf(w.format)
+	if isChat && !(w.format == Teams && runsFlows(w.u)) {
 		return c.encode(n)
 	}
 	b := body{
@@ -71,6 +80,9 @@ func (w webhook) encode(n Notice) []byte {
 	}
 	for _, r := range n.Remedies {
 		b.Commands = append(b.Commands, r.GetCommand())
+	}
+	if isChat {
+		_ = json.Unmarshal(c.encode(n), &b.card) // It has just been encoded.
 	}
 	return marshal(b)
 }
