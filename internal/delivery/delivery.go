@@ -34,6 +34,10 @@ func Recorded(e *provisionrv1.Event) (target, key string) {
 	if e.GetReason() != Sent && e.GetReason() != Failed {
 		return "", ""
 	}
+	if e.GetNoticeTarget() != "" {
+		return e.GetNoticeTarget(), e.GetNoticeKey()
+	}
+	// What was recorded below feature level 7 has them only in its message.
 	message, _, _ := strings.Cut(e.GetMessage(), NotDelivered)
 	target, key, _ = strings.Cut(message, ": ")
 	return target, key

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -121,10 +120,8 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 
 // lastRollback returns the newest event in which a machine's agent reports that it rolled an upgrade back, or nil.
 func lastRollback(s *state.Snapshot, id string) (last *provisionrv1.Event) {
-	const resource = "agent/upgrade"
 	for e := range s.Events(0) {
-		// Below feature level 6, the only trace of an event's resource is the first word of its message.
-		if e.GetMachine() == id && (e.GetFailure().GetSubject() == resource || e.GetFailure() == nil && strings.HasPrefix(e.GetMessage(), resource)) {
+		if e.GetMachine() == id && state.SubjectOf(e) == "agent/upgrade" {
 			last = e
 		}
 	}

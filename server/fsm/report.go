@@ -164,6 +164,8 @@ func cleanEvent(e *provisionrv1.Event) *provisionrv1.Event {
 		Time: e.GetTime(), Reason: clip(e.GetReason(), maxName), Message: clip(e.GetMessage(), maxMessage), Warning: e.GetWarning(),
 		Pool: clip(e.GetPool(), maxName), Machine: clip(e.GetMachine(), maxName), Slot: clip(e.GetSlot(), maxName),
 		Caller: e.GetCaller(), RequestId: clip(e.GetRequestId(), maxName), Failure: cleanFailure(e.GetFailure()),
+		Subject:      clip(e.GetSubject(), maxDetail),
+		NoticeTarget: clip(e.GetNoticeTarget(), maxMessage), NoticeKey: clip(e.GetNoticeKey(), maxMessage),
 	}
 	if c.Time != nil && !c.Time.IsValid() {
 		c.Time = nil

@@ -58,12 +58,22 @@ func (a *applier) noteOutcome(r *provisionrv1.WorkflowRun) {
 		failure = triggerstate.AfterFailure(failure, r)
 	case failure != nil && r.GetState() == runstate.Succeeded:
 		if failure = triggerstate.AfterSuccess(failure, r, a.Runs()); failure == nil {
-			a.runEvent(name, state.Recovered, fmt.Sprintf("workflow %s has recovered: run %s succeeded", r.GetWorkflow(), name), false)
+			a.failureEnded(w, state.Recovered, name, fmt.Sprintf("has recovered: run %s succeeded", name))
 		}
 	default:
 		return
 	}
 	a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Failure = failure })
+}
+
+// failureEnded records why a workflow no longer needs a person.
+func (a *applier) failureEnded(w *provisionrv1.Workflow, reason, run, how string) {
+	name := w.GetMetadata().GetName()
+	e := &provisionrv1.Event{Reason: reason, Message: clip("workflow "+name+" "+how, maxMessage), Run: run}
+	if a.FeatureLevel() >= state.LevelSubjects {
+		e.Subject = "workflow/" + name
+	}
+	a.addEvent(e)
 }
 
 // landmarksLast moves each workflow's last success, and the run that its failure names, to the end of the runs to delete. A job that
@@ -115,7 +125,7 @@ func (a *applier) steerWorkflow(c *raftlogv1.SteerWorkflow) *errs.Error {
 	case triggerstate.Acknowledge:
 		if w.GetStatus().GetFailure() != nil {
 			a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Failure = nil })
-			a.event(state.Acknowledged, "workflow "+name+" had failed, which was acknowledged "+by, false, "", nil)
+			a.failureEnded(w, state.Acknowledged, "", "had failed, which was acknowledged "+by)
 		}
 	default:
 		return errs.New(errs.Invalid, "unknown action %q", clip(c.GetAction(), maxName)).WithHint("use suspend, resume or acknowledge")

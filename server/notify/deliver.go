@@ -61,6 +61,7 @@ func (s Sender) complete(n Notice) Notice {
 
 func (s Sender) record(ctx context.Context, t Target, key string, n Notice, failure error) {
 	e := &provisionrv1.Event{Reason: delivery.Sent, Message: t.String() + ": " + key, Pool: n.Pool, Run: n.Run}
+	e.NoticeTarget, e.NoticeKey = t.String(), key
 	if failure != nil {
 		e.Reason, e.Warning, e.Message = delivery.Failed, true, e.Message+delivery.NotDelivered+failure.Error()
 		s.Logger.Warn("cannot send a notification", "target", t.String(), "notice", key, "err", failure)
@@ -71,6 +72,7 @@ func (s Sender) record(ctx context.Context, t Target, key string, n Notice, fail
 }
 
 func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
+	state.Lower(e, s.Store.Read().FeatureLevel())
 	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
 }
 

@@ -2,7 +2,6 @@ package notify
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/delivery"
@@ -35,11 +34,17 @@ func workflowKey(name, state string) string { return "workflow " + name + " is "
 // recallAlarms reads what earlier leaders have told the target.
 func (n *Notifier) recallAlarms(snapshot *state.Snapshot) {
 	n.alarms = map[string]alarm{}
+	notices := map[string]Notice{}
+	for w := range snapshot.Workflows() {
+		name := w.GetMetadata().GetName()
+		for _, state := range []string{failing, recovered, acknowledged} {
+			notices[workflowKey(name, state)] = Notice{Workflow: name, State: state}
+		}
+	}
 	for e := range snapshot.Events(0) {
 		target, key := delivery.Recorded(e)
-		if rest, ok := strings.CutPrefix(key, "workflow "); ok && target == n.config.Target.String() {
-			name, state, _ := strings.Cut(rest, " is ")
-			n.noteAlarm(name, state, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
+		if notice, ok := notices[key]; ok && target == n.config.Target.String() {
+			n.noteAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
 		}
 	}
 }
@@ -97,7 +102,7 @@ func endOfFailure(snapshot *state.Snapshot, w *provisionrv1.Workflow) Notice {
 	notice := Notice{Workflow: name, State: recovered, Subject: subject, Message: subject}
 	for e := range snapshot.Events(0) {
 		ending := e.GetReason() == state.Recovered || e.GetReason() == state.Acknowledged
-		if ending && strings.HasPrefix(e.GetMessage(), "workflow "+name+" ") {
+		if ending && state.SubjectOf(e) == "workflow/"+name {
 			notice.State, notice.Message, notice.Run = recovered, e.GetMessage(), e.GetRun()
 			if e.GetReason() == state.Acknowledged {
 				notice.State = acknowledged

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -37,4 +38,33 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 		expect(nil, "no longer needs a person")
 		expect(nil, "")
 	})
+}
+
+func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
+	for _, events := range [][]*provisionrv1.Event{
+		{
+			{Reason: delivery.Sent, Message: "reworded", NoticeTarget: "test", NoticeKey: workflowKey("backup", failing)},
+			{Reason: state.Acknowledged, Message: "reworded", Subject: "workflow/backup"},
+		},
+		{
+			{Reason: delivery.Sent, Message: "test: workflow backup is failing"},
+			{Reason: state.Acknowledged, Message: "workflow backup had failed, which was acknowledged by ann"},
+		},
+	} {
+		store := state.New()
+		tx := store.Begin()
+		tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "backup"}})
+		for _, e := range events {
+			tx.AddEvent(e, nil)
+		}
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		store.Publish()
+		n := New(Config{Sender: sender(store), Target: &inbox{}})
+		n.recallAlarms(store.Read())
+		if notice, due := n.workflowNotice("backup"); !due || notice.State != acknowledged {
+			t.Errorf("%v: got %v, want a notice of the acknowledgement", events, notice)
+		}
+	}
 }

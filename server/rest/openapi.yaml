@@ -6261,6 +6261,12 @@ components:
           type: string
         message:
           type: string
+        noticeKey:
+          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.'
+          type: string
+        noticeTarget:
+          description: 'In NoticeSent and NoticeFailed: the target of the notice.'
+          type: string
         pool:
           description: The pool that the event concerns, if any.
           type: string
@@ -6275,6 +6281,9 @@ components:
           type: string
         slot:
           description: The machine's name at the time of the event.
+          type: string
+        subject:
+          description: The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
           type: string
         time:
           format: date-time
@@ -6295,6 +6304,9 @@ components:
         - requestId
         - run
         - count
+        - subject
+        - noticeTarget
+        - noticeKey
       type: object
     EventInput:
       additionalProperties: false
@@ -6333,6 +6345,16 @@ components:
           type:
             - string
             - "null"
+        noticeKey:
+          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.'
+          type:
+            - string
+            - "null"
+        noticeTarget:
+          description: 'In NoticeSent and NoticeFailed: the target of the notice.'
+          type:
+            - string
+            - "null"
         pool:
           description: The pool that the event concerns, if any.
           type:
@@ -6355,6 +6377,11 @@ components:
             - "null"
         slot:
           description: The machine's name at the time of the event.
+          type:
+            - string
+            - "null"
+        subject:
+          description: The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
           type:
             - string
             - "null"

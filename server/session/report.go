@@ -252,6 +252,11 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	s.checkStatus(snapshot)
 	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
+	if snapshot.FeatureLevel() < state.LevelSubjects {
+		for _, e := range c.Events {
+			e.Subject = ""
+		}
+	}
 	if level := snapshot.FeatureLevel(); level < state.LevelFailures {
 		c = proto.CloneOf(c)
 		s.lowered = lower(c, level) || s.lowered
@@ -357,7 +362,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 
 // eventOf returns the event for a failure, an audit difference or a drift repair, and nil for other changes.
 func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisionrv1.Event {
-	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot}
+	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot, Subject: text.Head(c.GetResource(), maxText)}
 	switch {
 	case c.GetError() != "":
 		e.Reason, e.Warning = "ResourceFailed", true

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -69,6 +70,20 @@ func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 		return cmp.Or(cmp.Compare(v.GetIncarnation(), incarnation), cmp.Compare(v.GetIndex(), after), -1)
 	})
 	return slices.Values(s.meta.events[start:])
+}
+
+// SubjectOf returns the resource of an agent's event, or the workflow whose failure an event ends, as KIND/NAME.
+func SubjectOf(e *provisionrv1.Event) string {
+	if subject := cmp.Or(e.GetSubject(), e.GetFailure().GetSubject()); subject != "" {
+		return subject
+	}
+	// What was recorded below LevelSubjects has it only in its first words.
+	first, rest, _ := strings.Cut(e.GetMessage(), " ")
+	if e.GetReason() == Recovered || e.GetReason() == Acknowledged {
+		name, _, _ := strings.Cut(rest, " ")
+		return "workflow/" + name
+	}
+	return first
 }
 
 // RememberRequest keeps the result of a request whose ID is not known yet.

@@ -68,6 +68,8 @@ const (
 	LevelPauses = 7
 	// LevelWatched puts all that restartOn, reloadOn and runOn cover into desired states.
 	LevelWatched = 7
+	// LevelSubjects stores in an event which resource or workflow it concerns.
+	LevelSubjects = 7
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

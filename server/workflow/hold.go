@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/feature"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // holds reports whether the machine's commands run under the run's hold: see state.Snapshot.RunHold.
@@ -69,7 +70,7 @@ func (w *wavePlanner) warnOfRepairs() {
 		return
 	}
 	for e := range w.snapshot.Events(0) {
-		subject, _, _ := strings.Cut(e.GetMessage(), " ")
+		subject := state.SubjectOf(e)
 		if e.GetReason() != "DriftRepaired" || !strings.HasPrefix(subject, "service/") || e.GetTime().AsTime().Before(w.step.GetStarted().AsTime()) {
 			continue
 		}

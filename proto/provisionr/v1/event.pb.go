@@ -50,7 +50,13 @@ type Event struct {
 	// How often the failure has occurred, if more than once. A repetition updates the event instead of adding one.
 	Count uint32 `protobuf:"varint,13,opt,name=count,proto3" json:"count,omitempty"`
 	// When it last occurred, if more than once.
-	LastTime      *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	LastTime *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
+	// The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
+	Subject string `protobuf:"bytes,15,opt,name=subject,proto3" json:"subject,omitempty"`
+	// In NoticeSent and NoticeFailed: the target of the notice.
+	NoticeTarget string `protobuf:"bytes,16,opt,name=notice_target,json=noticeTarget,proto3" json:"notice_target,omitempty"`
+	// In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.
+	NoticeKey     string `protobuf:"bytes,17,opt,name=notice_key,json=noticeKey,proto3" json:"notice_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,11 +189,32 @@ func (x *Event) GetLastTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Event) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Event) GetNoticeTarget() string {
+	if x != nil {
+		return x.NoticeTarget
+	}
+	return ""
+}
+
+func (x *Event) GetNoticeKey() string {
+	if x != nil {
+		return x.NoticeKey
+	}
+	return ""
+}
+
 var File_provisionr_v1_event_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x18provisionr/v1/meta.proto\"\xea\x03\n" +
+	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x18provisionr/v1/meta.proto\"\xda\x04\n" +
 	"\x05Event\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -204,7 +231,11 @@ const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\x03run\x18\v \x01(\tR\x03run\x126\n" +
 	"\afailure\x18\f \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1a\n" +
 	"\x05count\x18\r \x01(\rB\x04\xb0\xed\x18\x06R\x05count\x12=\n" +
-	"\tlast_time\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\blastTimeBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\tlast_time\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\blastTime\x12\x1e\n" +
+	"\asubject\x18\x0f \x01(\tB\x04\xb0\xed\x18\aR\asubject\x12)\n" +
+	"\rnotice_target\x18\x10 \x01(\tB\x04\xb0\xed\x18\aR\fnoticeTarget\x12#\n" +
+	"\n" +
+	"notice_key\x18\x11 \x01(\tB\x04\xb0\xed\x18\aR\tnoticeKeyBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_event_proto_rawDescOnce sync.Once

@@ -44,7 +44,10 @@ func redact(messages []proto.Message) {
 	for _, m := range messages {
 		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
 			_, failure := parent.(*provisionrv1.Failure)
+			_, event := parent.(*provisionrv1.Event)
 			switch {
+			case event && slices.Contains([]string{"subject", "notice_target", "notice_key"}, field):
+				return text // The message says the same.
 			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), failure && field == "subject":
 				return text
 			case failure:
