@@ -209,7 +209,7 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 .PHONY: test-long
 test-long: released test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
 	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu \
-		test-keycloak test-collector test-libvirt
+		test-releases test-keycloak test-collector test-libvirt
 
 .PHONY: test-all-race
 test-all-race: ## Run every unit test at full depth under the race detector (long)
@@ -218,6 +218,11 @@ test-all-race: ## Run every unit test at full depth under the race detector (lon
 .PHONY: released
 released: ## Build the earlier versions that the upgrade tests start from, into bin/released/ (needs the git history)
 	@tools/released $(BIN)/released
+
+.PHONY: test-releases
+test-releases: released test-prerequisites build ## Run the earlier versions' own tests, examples and CLIs against this one (root, long)
+	@tools/released-tests $(BIN)/released-tests
+	go test -count=1 -tags long -timeout 120m ./e2e/releases
 
 .PHONY: test-machine-long
 test-machine-long: released build libvirt-plugin ## Run the tests that boot real machines at full depth (root, long)

@@ -1,0 +1,5 @@
+apiVersion: provisionr/v1
+kind: Workflow
+metadata: {name: differs}
+spec:
+  steps: [{name: look, machines: {role: nobody, steps: [{run: [id]}]}}]

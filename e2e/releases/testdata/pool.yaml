@@ -1,0 +1,11 @@
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: web}
+spec:
+  size: 2
+  os: {distribution: debian, release: "12"}
+---
+apiVersion: provisionr/v1
+kind: User
+metadata: {name: ann}
+spec: {role: viewer}
