@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/version"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// keptEvents is how many events a cluster keeps.
+const keptEvents = 10000
+
+type checkReport struct {
+	FeatureLevel uint32       `json:"featureLevel"`
+	Version      string       `json:"version"`
+	Checked      int          `json:"checked"`
+	Differences  []difference `json:"differences"`
+}
+
+func newUpgradeCheck(o *session.Options) *cobra.Command {
+	var f render.Output
+	cmd := &cobra.Command{
+		Use:   "upgrade-check",
+		Short: "List the stored objects that will behave differently with this version",
+		Long: `Run this with the new version's program before you upgrade. It reads the objects of the running cluster, and lists those that
+will behave differently, with what to do about each. It changes nothing, and needs the role viewer on the whole cluster.
+
+The exit code is 0 if there are none, 2 if there are some, and 1 if the cluster cannot be checked.`,
+		Args: cobra.NoArgs,
+		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			s, err := readStored(ctx, c)
+			if err != nil {
+				return err
+			}
+			report := checkReport{s.level, version.Current.Version, len(s.objects), s.differences()}
+			if err := report.print(o.Streams.Out, f.Format); err != nil || len(report.Differences) == 0 {
+				return err
+			}
+			return session.ExitChanges
+		}),
+	}
+	f.Register(cmd, "text", "json")
+	return cmd
+}
+
+// readStored makes only calls that the cluster's release has.
+func readStored(ctx context.Context, c *session.Client) (*stored, error) {
+	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	if err != nil {
+		return nil, err
+	}
+	s := &stored{level: r.GetCluster().GetFeatureLevel()}
+	if s.level > version.Current.Level {
+		return nil, errs.New(errs.Conflict, "cannot check a cluster at feature level %s", version.Level(s.level)).
+			WithHint("run the program of the version that you upgrade to")
+	}
+	kinds := []string{"providers", "networks", "zones", "vpns", "pools"}
+	if s.level >= level020 {
+		kinds = append(kinds, "workflows")
+	}
+	for _, kind := range kinds {
+		items, err := object.Kind(kind).Fetch(ctx, c, "", false)
+		if err != nil {
+			return nil, fmt.Errorf("cannot list %s: %w", kind, err)
+		}
+		for _, item := range items {
+			s.objects = append(s.objects, render.ObjectOf(item))
+		}
+	}
+	machines, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
+	if err != nil {
+		return nil, fmt.Errorf("cannot list machines: %w", err)
+	}
+	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: keptEvents})
+	s.machines, s.events = machines.GetMachines(), events.GetEvents()
+	return s, err
+}
+
+func (r checkReport) print(out io.Writer, format string) error {
+	if format == "json" {
+		encoder := json.NewEncoder(out)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(r)
+	}
+	for _, d := range r.Differences {
+		fmt.Fprintf(out, "%s: %s\n  %s\n", d.Object, render.Clean(d.Change), render.Clean(d.Remedy))
+	}
+	_, err := fmt.Fprintf(out, "checked %s at feature level %s: %s with version %s\n",
+		render.Counted(r.Checked, "object"), version.Level(r.FeatureLevel), render.Counted(len(r.Differences), "difference"), r.Version)
+	return err
+}

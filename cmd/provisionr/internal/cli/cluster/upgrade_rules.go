@@ -1,0 +1,222 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/internal/meaning"
+	"github.com/provisionr/provisionr/internal/pkgconf"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// The feature levels of releases.
+const (
+	level020 = 5
+	level030 = 6
+	level040 = 7
+)
+
+// difference is one way in which an object will behave differently.
+type difference struct {
+	Object string `json:"object"`
+	// Code names the kind of difference for programs, and never changes.
+	Code   string `json:"code"`
+	Change string `json:"change"`
+	Remedy string `json:"remedy"`
+}
+
+// stored is what a cluster holds before an upgrade.
+type stored struct {
+	level    uint32
+	objects  []*provisionrv1.Object
+	machines []*provisionrv1.Machine
+	events   []*provisionrv1.Event
+}
+
+type note func(code, change, remedy string)
+
+func (s *stored) differences() []difference {
+	found := []difference{}
+	for _, o := range s.objects {
+		add := func(code, change, remedy string) {
+			if d := (difference{object.ManifestName(o), code, change, remedy}); !slices.Contains(found, d) {
+				found = append(found, d)
+			}
+		}
+		problems, _ := errors.AsType[spec.Problems](spec.ValidateAll([]*provisionrv1.Object{o}, spec.Options{}))
+		for _, p := range problems {
+			add("refused", "it stays, but cannot be applied again: "+p.Path+": "+p.Message, cmp.Or(p.Hint, "correct its manifest"))
+		}
+		switch {
+		case o.GetPool() != nil:
+			s.checkPool(o.GetPool(), add)
+		case o.GetWorkflow() != nil:
+			s.checkWorkflow(o.GetWorkflow(), add)
+		case o.GetProvider() != nil && s.level < level030:
+			checkProvider(o.GetProvider().GetSpec(), add)
+		case o.GetZone() != nil && s.level < level020:
+			checkZone(o.GetZone().GetSpec(), add)
+		}
+	}
+	return found
+}
+
+func checkProvider(p *provisionrv1.ProviderSpec, add note) {
+	const restarts = "a silent machine that runs is restarted instead of replaced, and only reported if that is not allowed"
+	switch {
+	case p.GetAws() != nil:
+		add("permissions", restarts, "allow ec2:RebootInstances and ec2:DescribeRouteTables, and give the servers a route to STS")
+		add("subnets", "subnets are chosen by their routes; those in Local Zones, Wavelength Zones and Outposts only if named",
+			"if a kept disk is in such a zone, list its pool's zones in placement.zones")
+	case p.GetGce() != nil:
+		add("permissions", restarts, "allow compute.instances.reset, compute.routers.list and compute.routes.list")
+	case p.GetQemu() != nil:
+		add("kernel", "new machines boot the kernel that they have installed", "install grub-pc-bin on the provider's host")
+	}
+}
+
+func checkZone(z *provisionrv1.ZoneSpec, add note) {
+	for _, r := range z.GetRecords() {
+		if strings.HasSuffix("."+r.GetName(), "."+z.GetDomain()) {
+			add("record-name", "the record "+r.GetName()+" gets that name, instead of one with the domain twice", "have clients use that name")
+		}
+	}
+}
+
+func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
+	p := pool.GetSpec()
+	// Agents can be older than the servers. Those before 0.3.0 state no level.
+	oldAgents := s.level < level030 || slices.ContainsFunc(s.machines, func(m *provisionrv1.Machine) bool {
+		agent := m.GetStatus().GetAgent()
+		return m.GetSpec().GetPool() == pool.GetMetadata().GetName() && agent.GetVersion() != "" && agent.GetLevel() == 0
+	})
+	if oldAgents {
+		checkForOldAgents(p, add)
+	}
+	for _, o := range s.objects {
+		if o.GetProvider() != nil && slices.Contains(spec.Providers(p), spec.Name(o)) {
+			s.checkPlace(p, o.GetProvider(), add)
+		}
+	}
+	for _, u := range p.GetUsers() {
+		if s.level < level020 && strings.Contains(strings.Join(u.GetSudo(), ""), "*") {
+			add("sudo-wildcard", "a * in the sudo commands of "+u.GetName()+" matches anything but spaces and slashes, instead of only itself",
+				"write the arguments out if that allows too much")
+		}
+	}
+}
+
+func checkForOldAgents(p *provisionrv1.PoolSpec, add note) {
+	for _, pkg := range p.GetPackages() {
+		if strings.HasPrefix(pkg.GetName(), "postgresql") && cmp.Or(p.GetLocale(), "C.UTF-8") != "C.UTF-8" {
+			add("locale", "a new machine's PostgreSQL cluster gets the pool's locale, and sorts text unlike the existing ones",
+				"set locale: C.UTF-8 before you add a replica")
+		}
+	}
+	if len(p.GetNetworking().GetRoutes()) > 0 {
+		add("routes", "with DHCP and systemd-networkd, the new agent rewrites a drop-in that could cost a machine its network at a reboot",
+			"upgrade its agents before the next reboot")
+	}
+}
+
+// checkPlace finds what differs for a pool at one of its providers.
+func (s *stored) checkPlace(p *provisionrv1.PoolSpec, provider *provisionrv1.Provider, add note) {
+	at := provider.GetSpec()
+	bakes := spec.OnHost(provider)
+	if choice := cmp.Or(p.Bake, at.Bake); choice != nil {
+		bakes = *choice
+	}
+	configures := slices.ContainsFunc(p.GetFiles(), func(f *provisionrv1.File) bool { return pkgconf.Path(f.GetPath(), nil) })
+	if s.level == level030 && bakes && configures {
+		add("baked-again", "its image is baked again with the package manager's settings, or not at all if they are secret or templates",
+			"nothing to do: no existing machine changes")
+	}
+	if s.level >= level030 {
+		return
+	}
+	if bakes && len(p.GetPackages())+len(p.GetDownloads()) > 0 {
+		add("baked", "one more machine runs for some minutes to bake its image; no existing machine changes",
+			"nothing to do, or set bake: false after the upgrade")
+	}
+	if spec.Cloud(provider) && len(p.GetFirewall().GetEgress()) > 0 && p.GetPlacement().GetIdentity() != "" {
+		add("metadata", "firewall.egress no longer keeps the machines' users from the credentials of placement.identity",
+			"give that identity only what every user may have")
+	}
+	if at.GetGce() != nil && p.GetPlacement().GetIpv6() {
+		add("public-ipv6", "new machines in a subnetwork with external IPv6 get a public address", "check the sources in its firewall rules")
+	}
+	keepsDisks := slices.ContainsFunc(p.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep)
+	for _, f := range p.GetFilesystems() {
+		if at.GetQemu() != nil && keepsDisks && strings.HasPrefix(f.GetDevice(), "/dev/nvme") {
+			add("disk-device", "new machines get their kept disks by virtio, so "+f.GetDevice()+" may be missing", "write disk: N for "+f.GetPath())
+		}
+		if f.GetDisk() > 0 && at.GetOpenstack() != nil {
+			add("disk-number", "on new machines, disk: N no longer counts the flavor's ephemeral and swap disks",
+				"before the next replacement, check the number of "+f.GetPath()+", or name its device")
+		}
+	}
+}
+
+func (s *stored) checkWorkflow(w *provisionrv1.Workflow, add note) {
+	if s.level == level030 {
+		s.checkMeaning(w, add)
+	}
+	for _, step := range w.GetSpec().GetSteps() {
+		if s.level < level040 && step.GetOnFailure() != "continue" && s.matchesNoPool(step.GetMachines()) {
+			add("no-pool", "step "+step.GetName()+" matches no pool, and fails instead of succeeding without work",
+				"correct its role and labels, or give it onFailure: continue")
+		}
+	}
+}
+
+var readsOutput = regexp.MustCompile(`\{\{[^}]*\boutput `)
+
+// checkMeaning finds a workflow that 0.3.0 reads in its own way, although it may be written for 0.2.0.
+func (s *stored) checkMeaning(w *provisionrv1.Workflow, add note) {
+	var all []*provisionrv1.Workflow
+	for _, o := range s.objects {
+		if o.GetWorkflow() != nil {
+			all = append(all, o.GetWorkflow())
+		}
+	}
+	release := meaning.Of(w, s.level, slices.Values(all), slices.Values(s.events))
+	differences := meaning.Differences(w.GetSpec())
+	onMachines := func(step *provisionrv1.WorkflowStep) bool { return step.GetMachines() != nil }
+	runsCommands := slices.ContainsFunc(w.GetSpec().GetSteps(), onMachines)
+	if release == meaning.Old && runsCommands && readsOutput.MatchString(w.GetSpec().String()) {
+		differences = append(differences, "the output of a command includes its standard error")
+	}
+	for _, d := range differences {
+		switch release {
+		case meaning.Old:
+			add("meaning-restored", "it was stored under 0.2.0 and gets that meaning back: "+d,
+				"to keep the meaning of 0.3.0 instead, set spec.writtenFor after the upgrade")
+		case meaning.Unknown:
+			add("meaning-unknown", "it may be written for 0.2.0 or 0.3.0, so a run stops where they differ: "+d,
+				"set spec.writtenFor after the upgrade")
+		}
+	}
+}
+
+// matchesNoPool reports whether a step chooses by a role or labels that no pool has. A template may match anything.
+func (s *stored) matchesNoPool(work *provisionrv1.MachineWork) bool {
+	if work.GetRole() == "" && len(work.GetLabels()) == 0 {
+		return false
+	}
+	open := func(text string) bool { return text == "" || strings.Contains(text, "{{") }
+	return !slices.ContainsFunc(s.objects, func(o *provisionrv1.Object) bool {
+		for key, value := range work.GetLabels() {
+			if !open(value) && o.GetPool().GetMetadata().GetLabels()[key] != value {
+				return false
+			}
+		}
+		named := open(work.GetPool()) || work.GetPool() == spec.Name(o)
+		hasRole := open(work.GetRole()) || slices.Contains(o.GetPool().GetSpec().GetRoles(), work.GetRole())
+		return o.GetPool() != nil && named && hasRole
+	})
+}

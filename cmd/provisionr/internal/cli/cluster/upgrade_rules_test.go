@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestUpgradeDifferences(t *testing.T) {
+	declare := func(kind, fields string) string {
+		return "---\n{apiVersion: provisionr/v1, kind: " + kind + ", metadata: {name: a}, spec: {" + fields + "}}\n"
+	}
+	pool := func(fields string) string {
+		return declare("Pool", `size: 1, provider: a, os: {distribution: debian, release: "12"}, `+fields)
+	}
+	var (
+		aws      = declare("Provider", "aws: {region: eu-west-1}")
+		local    = declare("Provider", "local: {}")
+		egress   = pool("placement: {identity: web}, firewall: {egress: [{name: out, protocol: any, to: [192.0.2.1]}]}")
+		pinned   = pool("packages: [{name: nginx}], files: [{path: /etc/apt/preferences, content: x}]")
+		database = pool("locale: de_DE.UTF-8, packages: [{name: postgresql}]")
+		byRole   = declare("Workflow", "steps: [{name: s, machines: {role: db, steps: [{run: [id]}]}}]")
+		list     = declare("Workflow", `parameters: [{name: ids}], steps: [{name: s, call: {url: "http://a", body: "[{{ .Params.ids }}]"}}]`)
+	)
+	oldAgent := func(s *stored) {
+		s.machines = []*provisionrv1.Machine{{
+			Spec:   &provisionrv1.MachineSpec{Pool: "a"},
+			Status: &provisionrv1.MachineStatus{Agent: &provisionrv1.AgentStatus{Version: "1c7d63c"}},
+		}}
+	}
+	neverUpgraded := func(s *stored) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
+	invalid := func(s *stored) { s.objects[0].GetPool().Spec.Mode = "other" }
+	for _, c := range []struct {
+		level    uint32
+		manifest string
+		edit     func(*stored)
+		want     string
+	}{
+		{4, local + pool(""), nil, ""},
+		{4, pool(`users: [{name: ann, sudo: ["/bin/ls *"]}]`), nil, "sudo-wildcard"},
+		{5, pool(""), invalid, "refused"},
+		{5, aws + egress, nil, "permissions subnets metadata"},
+		{6, aws + egress, nil, ""},
+		{5, local + pinned, nil, "baked"},
+		{6, local + pinned, nil, "baked-again"},
+		{7, local + pinned, nil, ""},
+		{6, database, nil, ""},
+		{6, database, oldAgent, "locale"},
+		{6, byRole + pool(""), nil, "no-pool"},
+		{6, byRole + pool("roles: [db]"), nil, ""},
+		{5, list, nil, ""},
+		{6, list, nil, "meaning-unknown"},
+		{6, list, neverUpgraded, ""},
+	} {
+		objects, err := spec.Parse("test", []byte(c.manifest))
+		if err != nil {
+			t.Error(err)
+			continue
+		}
+		s := &stored{level: c.level, objects: objects}
+		if c.edit != nil {
+			c.edit(s)
+		}
+		var codes []string
+		for _, d := range s.differences() {
+			codes = append(codes, d.Code)
+		}
+		if got := strings.Join(codes, " "); got != c.want {
+			t.Errorf("at level %d, got %q, want %q:\n%s", c.level, got, c.want, c.manifest)
+		}
+	}
+}
