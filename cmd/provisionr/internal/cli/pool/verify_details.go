@@ -51,9 +51,8 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 		return false // A proof shows what the step has not achieved, but not why.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNIT:
 		// A service that has rejected a change may be starting with its earlier files.
-		return slices.ContainsFunc(m.Proofs(machine, "services"), func(p *provisionrv1.Proof) bool {
-			return p.GetFailure().GetKind() == f.GetKind()
-		})
+		shows := func(p *provisionrv1.Proof) bool { return p.GetFailure().GetKind() == f.GetKind() }
+		return slices.ContainsFunc(m.Assumptions, func(a string) bool { return slices.ContainsFunc(m.Proofs(machine, a), shows) })
 	}
 	return totals[findings.Failed] > 0
 }
