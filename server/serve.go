@@ -120,8 +120,9 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	service, err := s.newObservedAPI(metrics, api.Config{
 		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca, Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node,
 		Agents: s.fleet, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
-		Future: s.future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, AgentProgram: s.agents.Agent,
-		SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
+		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview,
+		AgentProgram: s.agents.Agent,
+		SignInLink:   sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
@@ -142,10 +143,6 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	s.apiPort = listener
 	group.Go(func() error { return service.Run(ctx, listener, config) })
 	return nil
-}
-
-func (s *Server) future(caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
-	return cluster.Future(s.store, caller, command)
 }
 
 func (s *Server) bootHandler() (http.Handler, error) {

@@ -37,7 +37,7 @@ func (s *accessService) ListUsers(ctx context.Context, _ *provisionrv1.ListUsers
 }
 
 func (s *accessService) DeleteUser(ctx context.Context, req *provisionrv1.DeleteUserRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, deleteObject("users", req.Name))
+	return s.writtenAsApproved(ctx, req, deleteObject("users", req.Name))
 }
 
 func (s *accessService) IssueCertificate(ctx context.Context, req *provisionrv1.IssueCertificateRequest) (*provisionrv1.IssueCertificateResponse, error) {

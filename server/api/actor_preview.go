@@ -7,6 +7,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
@@ -22,29 +23,23 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 	}
 	before := now
 	if len(p.Earlier) > 0 {
-		if before, err = s.Future(caller, applyObjects(now, p.Earlier)); err != nil {
+		if before, err = s.request(ctx, now, plan.Request{}).Try(p.Earlier); err != nil {
 			return nil, err
 		}
 	}
-	objects, err := admit(ctx, before, p.Objects)
+	r := plan.Request{Apply: p.Objects}
+	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only speak of the present.
+		r.Ask = s.desk.Check
+	}
+	planned, err := s.feasible(ctx, before, r)
 	if err != nil {
 		return nil, err
+	}
+	if r.Ask != nil {
+		s.interrupts(ctx, planned)
 	}
 	applied := slices.DeleteFunc(slices.Clone(p.Earlier), func(earlier *provisionrv1.Object) bool {
-		return slices.ContainsFunc(objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })
+		return slices.ContainsFunc(p.Objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })
 	})
-	applied = append(applied, objects...)
-	after, err := s.Future(caller, applyObjects(before, applied))
-	if err != nil {
-		return nil, err
-	}
-	changes, err := request(ctx, before, after).Applying(ctx, objects)
-	if err != nil {
-		return nil, err
-	}
-	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only speak of the present.
-		_ = s.ask(ctx, before, after, objects, changes) // The changes carry the errors.
-		s.interrupts(ctx, before, after, changes)
-	}
-	return &workflow.Preview{Changes: changes, Applied: applied}, nil
+	return &workflow.Preview{Changes: planned.Changes, Applied: append(applied, planned.Objects...)}, nil
 }

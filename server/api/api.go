@@ -135,7 +135,7 @@ type Config struct {
 	// Adoption returns the location of a static machine's join script.
 	Adoption func(*state.Snapshot, *provisionrv1.Machine) (Adoption, error)
 	// Future is the state as it would be after the caller's command. An error says why the command would be refused.
-	Future func(caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
+	Future func(from *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
 	// Preview is the desired state of a machine at a snapshot.
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
 	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.

@@ -60,14 +60,27 @@ func (b *base) conditionally(ctx context.Context, method string, req any, handle
 			return nil, err
 		}
 		// The handler must not run again: it might miss the machine that it deleted, or reboot one a second time.
-		if first := snapshot.AppliedRequest(callersID(auth.CallerOf(ctx), c.key)); first != nil {
-			if err := state.FirstError(first, c.fingerprint); err != nil {
-				return nil, err
-			}
-			return &provisionrv1.WriteResponse{Version: first.GetVersion()}, nil
+		switch version, err := firstResult(ctx, snapshot, c.key); {
+		case err != nil:
+			return nil, err
+		case version != nil:
+			return &provisionrv1.WriteResponse{Version: version}, nil
 		}
 	}
 	return handler(ctx, req)
+}
+
+// firstResult returns the result of the caller's earlier request with an ID. Both are nil if there was none.
+func firstResult(ctx context.Context, snapshot *state.Snapshot, requestID string) (*provisionrv1.Version, error) {
+	first := snapshot.AppliedRequest(callersID(auth.CallerOf(ctx), requestID))
+	var hash []byte
+	if c, ok := ctx.Value(conditionsKey{}).(*conditions); ok {
+		hash = c.fingerprint
+	}
+	if err := state.FirstError(first, hash); err != nil {
+		return nil, err
+	}
+	return first.GetVersion(), nil
 }
 
 // readConditions returns nil if a call has no conditions or only reads. It refuses conditions that the method cannot keep, and

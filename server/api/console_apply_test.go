@@ -247,7 +247,7 @@ func TestConsoleDeletesOnlyWhatWasShownAndNamed(t *testing.T) {
 	page.press("confirm=db").shows("not the name of this pool")
 	c.commit(pool("web", 4))
 	c.running("web", 4)
-	page = page.press("confirm=web").shows("nothing was deleted", "web-[1-4]")
+	page = page.press("confirm=web").shows("nothing was changed", "web-[1-4]")
 	if c.store.Read().Pool("web").GetMetadata().GetDeleted() != nil {
 		t.Fatal("the pool was deleted unconfirmed")
 	}

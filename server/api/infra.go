@@ -43,10 +43,13 @@ func (s *infraService) DeleteInfra(ctx context.Context, req *provisionrv1.Delete
 	// The method must not be a way around those that delete pools, machines and users.
 	switch req.Kind {
 	case "zones", "networks":
-		return s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
+		return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
 	case "providers":
 		return s.deleteProvider(ctx, req)
 	case "disks":
+		if req.Fingerprint != "" {
+			return nil, errs.New(errs.Invalid, "cannot use a fingerprint: the deletion of a disk has no plan").WithHint("leave it out")
+		}
 		return s.deleteDisk(ctx, req)
 	}
 	return nil, errs.New(errs.Invalid, "cannot delete %q: kind must be zones, networks, providers or disks", req.Kind)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/plan"
 )
 
 func TestPlanningEndsWithItsCaller(t *testing.T) {
@@ -14,18 +14,10 @@ func TestPlanningEndsWithItsCaller(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	objects := []*provisionrv1.Object{pool("web", 1)}
-	_, admitted := admit(gone, c.store.Read(), objects)
-	_, planned := request(gone, c.store.Read(), c.store.Read()).Applying(gone, objects)
-	for step, err := range map[string]error{"prepare": prepare(gone, objects), "admit": admitted, "plan": planned} {
+	_, planned := plan.Make(gone, plan.Request{Before: c.store.Read(), Apply: objects})
+	for step, err := range map[string]error{"prepare": prepare(gone, objects), "plan": planned} {
 		if !errs.Is(err, errs.Canceled) {
 			t.Errorf("%s: got %v, want a cancellation", step, err)
 		}
-	}
-}
-
-func TestRequestCannotSayWhatWasWritten(t *testing.T) {
-	n := &provisionrv1.Network{Written: &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24"}}
-	if got := withoutOutputFields([]*provisionrv1.Object{state.ObjectOf(n)})[0].GetNetwork().GetWritten(); got != nil {
-		t.Errorf("written is %v, want none", got)
 	}
 }

@@ -2,45 +2,34 @@ package api
 
 import (
 	"context"
+	"slices"
 
-	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// tableOf maps the kinds of manifests to their names in the command that deletes.
-var tableOf = map[string]string{
-	"Pool": "pools", "Zone": "zones", "Network": "networks", "Provider": "providers", "User": "users", "Vpn": "vpns",
-	"VpnPeer": "vpn-peers", "Workflow": "workflows",
-}
-
-// planDeletions describes each deletion as if it were the only one.
+// planDeletions describes each deletion as if it were the only one. Their fingerprints hold if they are made in this order.
 func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
-	resp := &provisionrv1.PlanResponse{Version: snapshot.Version()}
+	resp := planAt(snapshot)
+	gone := map[string]bool{}
 	for _, d := range deletions {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if tableOf[d.Kind] == "" {
-			return nil, errs.New(errs.Invalid, "cannot plan the deletion of a %q", text.Head(d.Kind, 63)).WithHint("spell the kind as in a manifest, such as Pool")
-		}
-		o := snapshot.Object(d.Kind, d.Name)
-		if o == nil {
-			return nil, notFound(d.Kind, d.Name)
-		}
-		c := &provisionrv1.Change{Action: plan.Delete, Kind: d.Kind, Name: d.Name}
-		resp.Changes = append(resp.Changes, c)
-		after, err := s.Future(auth.CallerOf(ctx), deleteObject(tableOf[d.Kind], d.Name))
+		p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion}))
 		if err != nil {
-			c.Errors = []string{withHint(err)}
-			continue
+			return nil, err
 		}
-		request(ctx, snapshot, after).Deleting(ctx, c)
-		if o.GetProvider() != nil {
-			s.planProviderDeletion(ctx, snapshot, c)
+		c := p.Changes[0]
+		if p.Refused != nil {
+			c.Errors = []string{withHint(p.Refused)}
+		}
+		p.Losses = slices.DeleteFunc(p.Losses, func(loss plan.Loss) bool { return gone[loss.Pool] })
+		c.Fingerprint = p.Fingerprint()
+		resp.Changes = append(resp.Changes, c)
+		if d.Kind == "Pool" {
+			gone[d.Name] = true
 		}
 	}
 	return resp, nil

@@ -69,15 +69,15 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 
 // future returns the state after applying the objects. It needs the role operator, because a diff can reveal any file on a machine.
 func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) (*state.Snapshot, error) {
-	caller := auth.CallerOf(ctx)
 	if withinGrants(ctx, snapshot, objects) != nil {
 		return nil, errs.New(errs.Denied, "cannot compare machines with a manifest: it needs the role operator").
 			WithHint("viewers can run it without a manifest, to compare machines with their current desired state")
 	}
-	if _, err := admit(ctx, snapshot, objects); err != nil {
+	p, err := s.feasible(ctx, snapshot, plan.Request{Apply: objects})
+	if err != nil {
 		return nil, err
 	}
-	return s.Future(caller, applyObjects(snapshot, objects))
+	return p.After, nil
 }
 
 // previewed returns the pools that a request covers.
@@ -102,19 +102,19 @@ func previewed(after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]
 }
 
 // interrupts asks connected machines what the changes would interrupt. It samples at most FanOut machines of each pool.
-func (s *manifestService) interrupts(ctx context.Context, snapshot, after *state.Snapshot, changes []*provisionrv1.Change) {
+func (s *manifestService) interrupts(ctx context.Context, planned *plan.Plan) {
 	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
 	defer cancel()
 	connected, _ := s.Agents.Connected()
-	turns := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(snapshot) })
-	for _, c := range changes {
-		sample := request(ctx, snapshot, after).Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, FanOut)
+	turns := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(planned.Before) })
+	for _, c := range planned.Changes {
+		sample := planned.Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, FanOut)
 		if sample == nil {
 			continue
 		}
 		var room atomic.Int64
 		room.Store(maxPreviews)
-		fanOut(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, after, p, &room) })
+		fanOut(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room) })
 		c.Interrupts = sample.Interrupts(turns()[c.Name])
 	}
 }

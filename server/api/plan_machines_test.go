@@ -25,8 +25,8 @@ import (
 )
 
 // future applies objects to a copy.
-func (c *cluster) future(caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error) {
-	copied := c.store.Fork()
+func (c *cluster) future(from *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error) {
+	copied := from.Fork()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
 		Id: newID(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Level, Command: cmd,
 	}}})

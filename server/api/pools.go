@@ -66,11 +66,11 @@ func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provi
 }
 
 func (s *poolService) DeletePool(ctx context.Context, req *provisionrv1.DeletePoolRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, deleteObject("pools", req.Name))
+	return s.writtenAsApproved(ctx, req, deleteObject("pools", req.Name))
 }
 
 func (s *poolService) ScalePool(ctx context.Context, req *provisionrv1.ScalePoolRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{
+	return s.writtenAsApproved(ctx, req, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{
 		ScalePool: &raftlogv1.ScalePool{Name: req.Name, Size: req.Size},
 	}})
 }

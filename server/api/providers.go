@@ -11,6 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/inquiry"
+	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -46,10 +47,14 @@ func (s *infraService) CheckProvider(ctx context.Context, req *provisionrv1.Chec
 }
 
 // planProviderDeletion adds what a provider's deletion would delete with it, and what stands in its way.
-func (b *base) planProviderDeletion(ctx context.Context, snapshot *state.Snapshot, c *provisionrv1.Change) {
+func (b *base) planProviderDeletion(ctx context.Context, p *plan.Plan) error {
+	c := p.Changes[0]
+	if c.Kind != "Provider" {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, inquiry.Timeout)
 	defer cancel()
-	left, unknown := b.desk.RemainsAt(ctx, snapshot, c.Name)
+	left, unknown := b.desk.RemainsAt(ctx, p.Before, c.Name)
 	for _, pool := range left.Groups {
 		c.Losses = append(c.Losses, "the firewall group of the former pool "+pool+" is deleted")
 	}
@@ -57,6 +62,7 @@ func (b *base) planProviderDeletion(ctx context.Context, snapshot *state.Snapsho
 	if what := left.Describe(unknown); what != "" {
 		c.Losses = append(c.Losses, "it would abandon "+what)
 	}
+	return nil
 }
 
 // deleteProvider deletes a provider with its firewall groups. It refuses to leave anything else behind, unless asked to abandon it.
@@ -68,7 +74,16 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 	// The state machine refuses a provider that is in use, and answers a repeated request.
 	object := snapshot.Provider(req.Name)
 	if object == nil || providerInUse(snapshot, req.Name) {
-		return s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
+		return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
+	}
+	if req.Fingerprint != "" { // The firewall groups go before the commit.
+		p, err := s.feasible(ctx, snapshot, plan.Request{Delete: plan.DeletionOf(req.Kind, req.Name), Ask: s.planProviderDeletion})
+		if err == nil {
+			err = p.Bind(req.Fingerprint)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	left, unknown := s.clearProvider(ctx, snapshot, req.Name)
 	// No machine was ever seen through a cloud provider without an account, and nobody can reach one whose owner has left.
@@ -78,7 +93,7 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 		return nil, errs.New(errs.Conflict, "cannot delete provider %s: that would abandon %s", req.Name, what).
 			WithHint("%s; `provisionr delete provider %s --abandon` leaves them there", left.Remedy(unknown), req.Name)
 	}
-	written, err := s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
+	written, err := s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
 	if err == nil && what != "" {
 		s.note(ctx, &provisionrv1.Event{Reason: "ProviderAbandoned", Warning: true, Message: "provider " + req.Name + " was deleted, abandoning " + what})
 	}

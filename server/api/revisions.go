@@ -61,6 +61,10 @@ func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
 	snapshot, p, err := s.pool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
+		// A repeated request has itself ended the generation that it names.
+		if first, _ := firstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Fingerprint != "" && req.Generation != 0 {
+			return &provisionrv1.UndoRolloutResponse{To: req.To, Generation: req.Generation + 1, Version: first}, nil
+		}
 		return nil, err
 	}
 	to, err := undoTarget(snapshot, p, req.To)
@@ -81,13 +85,14 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: m.GetGeneration()}
 	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	if req.DryRun {
-		planned, err := manifests.plan(ctx, &provisionrv1.PlanRequest{Objects: objects}, undo)
+		planned, err := manifests.describe(ctx, snapshot, plan.Request{Apply: objects, Undo: undo})
 		if err != nil {
 			return nil, err
 		}
-		resp.Change, resp.Version = planned.Changes[0], planned.Version
+		resp.Change, resp.Version, resp.Fingerprint = planned.Changes[0], planned.Version, planned.Fingerprint
 	} else {
-		applied, err := manifests.apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId}, undo)
+		apply := &provisionrv1.ApplyRequest{Objects: objects, RequestId: req.RequestId, Fingerprint: req.Fingerprint}
+		applied, err := manifests.apply(ctx, apply, undo)
 		if err != nil {
 			return nil, err
 		}

@@ -53,7 +53,7 @@ func (s *vpnService) DeleteVpn(ctx context.Context, req *provisionrv1.DeleteInfr
 		// Deleting needs the same role as creating.
 		return nil, errs.New(errs.Denied, "cannot delete vpn %q: it needs the role admin", req.Name)
 	}
-	return s.written(ctx, req.RequestId, deleteObject(req.Kind, req.Name))
+	return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
 }
 
 func (s *vpnService) GetVpnPeerConfig(ctx context.Context, req *provisionrv1.GetVpnPeerConfigRequest) (*provisionrv1.GetVpnPeerConfigResponse, error) {

@@ -50,7 +50,7 @@ func (s *workflowService) ListWorkflows(ctx context.Context, req *provisionrv1.L
 }
 
 func (s *workflowService) DeleteWorkflow(ctx context.Context, req *provisionrv1.DeleteWorkflowRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, deleteObject("workflows", req.Name))
+	return s.writtenAsApproved(ctx, req, deleteObject("workflows", req.Name))
 }
 
 func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {

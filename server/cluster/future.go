@@ -16,15 +16,14 @@ import (
 )
 
 // Future applies a command to a private copy of the state and returns the result.
-func Future(store *state.Store, caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
-	copied := store.Fork()
+func Future(present *state.Snapshot, caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
+	copied := present.Fork()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
 		Id: rand.Text(), Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Needs(command), Command: command,
 	}}})
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot encode objects: %w", err)
 	}
-	present := copied.Read()
 	if need, level := fsm.Needs(command), present.FeatureLevel(); need > level {
 		return nil, errs.New(errs.Unsupported, "this needs feature level %s, the cluster is at %s", version.Level(need), version.Level(level)).
 			WithHint(state.LevelHint)

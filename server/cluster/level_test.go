@@ -153,7 +153,7 @@ func TestFuture(t *testing.T) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}
 	}
 	present := l.store.Read()
-	after, err := Future(l.store, &provisionrv1.Caller{Name: "ann"}, pool(&provisionrv1.PoolSpec{Size: 2}))
+	after, err := Future(l.store.Read(), &provisionrv1.Caller{Name: "ann"}, pool(&provisionrv1.PoolSpec{Size: 2}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestFuture(t *testing.T) {
 	if now := l.store.Read(); now.Pool("web") != nil || now.Version().GetIndex() != present.Version().GetIndex() {
 		t.Error("the present has changed")
 	}
-	if _, err := Future(l.store, nil, pool(&provisionrv1.PoolSpec{Size: 2, Network: "none"})); !errs.Is(err, errs.Invalid) {
+	if _, err := Future(l.store.Read(), nil, pool(&provisionrv1.PoolSpec{Size: 2, Network: "none"})); !errs.Is(err, errs.Invalid) {
 		t.Errorf("what cannot be applied: %v", err)
 	}
 	// The copies have not touched each other either.
@@ -172,7 +172,7 @@ func TestFuture(t *testing.T) {
 		t.Error("the present has changed the copy")
 	}
 	old, _ := newLog(t, state.BaseLevel)
-	if _, err := Future(old.store, nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
+	if _, err := Future(old.store.Read(), nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
 		t.Errorf("a field of level 5 at the base level: %v", err)
 	}
 }

@@ -23,8 +23,7 @@ func proposeDelete(ctx context.Context, r *request) (*proposal, error) {
 		method: provisionrv1.PoolService_DeletePool_FullMethodName, pool: name, title: "Delete " + name, parents: poolParents(name),
 		command: command("delete pool", name), Button: "Delete pool",
 		Fields: []field{{Name: "confirm", Label: "Name of the pool", Help: "Type " + name + " to confirm. This cannot be undone.", Required: true}},
-		// A later pool of the same name is another.
-		Pinned: map[string]any{"shown": digest([]string{pool.GetMetadata().GetUid(), planDigest(plan.GetChanges())})},
+		Pinned: map[string]any{"shown": plan.GetChanges()[0].GetFingerprint()},
 	}
 	form.addPlan(plan.GetChanges()[0])
 	if from := origin.Of(pool); from != "" {
@@ -44,13 +43,6 @@ func deletePool(ctx context.Context, r *request) (*page, error) {
 	if pool, err := r.getPool(ctx, r.name()); errs.Is(err, errs.NotFound) || pool.GetMetadata().GetDeleted() != nil {
 		return deleted, nil // The form was submitted twice.
 	}
-	form, err := proposeDelete(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	if form.Pinned["shown"] != r.FormValue("shown") {
-		return nil, errs.New(errs.Conflict, "the pool has changed since you opened this page, so nothing was deleted").WithHint("review what is lost now")
-	}
-	_, err = r.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: r.name(), RequestId: r.requestID()})
+	_, err := r.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: r.name(), RequestId: r.requestID(), Fingerprint: r.shown()})
 	return deleted, err
 }

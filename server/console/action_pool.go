@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -37,36 +36,30 @@ func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 	if err != nil {
 		return form, err
 	}
-	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, uint32(size))}})
+	plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{
+		Objects: []*provisionrv1.Object{spec.Resized(pool, uint32(size))}, ScaleTo: new(uint32(size)),
+	})
 	if err != nil {
 		return form, err
 	}
 	form.addPlan(plan.GetChanges()[0])
 	note := "applying a manifest that sets size overrides this"
-	if pool.GetSpec().GetScaling() != nil { // The plan of such a pool ignores the size.
+	if pool.GetSpec().GetScaling() != nil {
 		note = "automatic scaling continues from the new size"
-		if fewer := int(pool.GetSpec().GetSize()) - int(size); fewer > 0 {
-			form.Losses = append(form.Losses, "the pool loses "+text.Count(fewer, "machine")+", with all disks that are not kept")
-		}
 	}
 	form.Effects = append(form.Effects, note)
-	form.Fields, form.Pinned = nil, map[string]any{"size": size, "from": pool.GetSpec().GetSize()}
+	form.Fields, form.Pinned = nil, map[string]any{"size": size, "shown": plan.GetFingerprint()}
 	form.Button, form.command = fmt.Sprint("Scale to ", size), command("scale", name, fmt.Sprint(size))
 	return form, nil
 }
 
 func scalePool(ctx context.Context, r *request) (*page, error) {
-	size, errSize := r.number("size")
-	from, errFrom := r.number("from")
-	pool, errPool := r.getPool(ctx, r.name())
-	if err := cmp.Or(errSize, errFrom, errPool); err != nil {
+	size, err := r.number("size")
+	if err != nil {
 		return nil, err
 	}
-	// A form that promised growth would otherwise shrink a pool that has grown further since.
-	if now := uint64(pool.GetSpec().GetSize()); now != from && now != size {
-		return nil, errs.New(errs.Conflict, "the pool was resized to %d since you opened this page", now).WithHint("review the new plan")
-	}
-	_, err := r.pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: r.name(), Size: uint32(size), RequestId: r.requestID()})
+	req := &provisionrv1.ScalePoolRequest{Name: r.name(), Size: uint32(size), RequestId: r.requestID(), Fingerprint: r.shown()}
+	_, err = r.pools.ScalePool(ctx, req)
 	return done("/pools/"+r.name(), fmt.Sprintf("Pool %s now has size %d.", r.name(), size)), err
 }
 
@@ -128,7 +121,7 @@ func proposeUndo(ctx context.Context, r *request) (*proposal, error) {
 	}
 	form := r.rolloutProposal(provisionrv1.RolloutService_UndoRollout_FullMethodName, "Undo")
 	form.addPlan(plan.GetChange())
-	form.Pinned = map[string]any{"to": plan.GetTo(), "generation": plan.GetGeneration()}
+	form.Pinned = map[string]any{"to": plan.GetTo(), "generation": plan.GetGeneration(), "shown": plan.GetFingerprint()}
 	form.Button = fmt.Sprint("Return to generation ", plan.GetTo())
 	form.command += fmt.Sprint(" --to ", plan.GetTo())
 	return form, nil
@@ -140,6 +133,8 @@ func undoRollout(ctx context.Context, r *request) (*page, error) {
 	if err := cmp.Or(errTo, errGeneration); err != nil {
 		return nil, err
 	}
-	_, err := r.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: r.name(), To: to, Generation: generation, RequestId: r.requestID()})
+	_, err := r.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{
+		Pool: r.name(), To: to, Generation: generation, RequestId: r.requestID(), Fingerprint: r.shown(),
+	})
 	return done("/pools/"+r.name()+"/rollout", fmt.Sprintf("Pool %s returns to the spec of generation %d.", r.name(), to)), err
 }

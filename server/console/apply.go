@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -37,14 +38,16 @@ func submitDraft(ctx context.Context, r *request) (*page, error) {
 		switch {
 		case err != nil:
 			return r.editor(ctx, d, err), nil
-		case !confirmed || plantext.CountRefused(changes) > 0 || r.FormValue("shown") != planDigest(changes):
-			return r.review(ctx, d, objects, changes, warnings), nil
+		case !confirmed || plantext.CountRefused(changes) > 0 || r.shown() != plan.GetFingerprint():
+			return r.review(ctx, d, objects, plan, warnings), nil
 		}
-		_, err = r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: fmt.Sprint(r.requestID(), "-", attempt)})
+		_, err = r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{
+			Objects: objects, RequestId: fmt.Sprint(r.requestID(), "-", attempt), Fingerprint: r.shown(),
+		})
 		if err == nil {
 			return applied(d, objects), nil
 		}
-		if !errs.Is(err, errs.Conflict) || attempt == maxAttempts {
+		if raced := errs.Is(err, errs.Conflict) || errs.Is(err, errs.Stale); !raced || attempt == maxAttempts {
 			return r.editor(ctx, d, err), nil
 		}
 	}
@@ -87,17 +90,8 @@ func (r *request) pin(ctx context.Context, d *draft, objects []*provisionrv1.Obj
 		WithHint("your text is kept, but may undo that change: take over what should stay, and plan again")
 }
 
-// planDigest identifies what a plan changes and what that costs. The rest, such as the services that machines would restart, varies.
-func planDigest(changes []*provisionrv1.Change) string {
-	var lines []string
-	for _, c := range changes {
-		lines = append(append(lines, c.GetAction(), c.GetKind(), c.GetName()), slices.Sorted(slices.Values(c.GetLosses()))...)
-		for _, f := range c.GetFields() {
-			lines = append(lines, f.GetPath(), f.GetBefore(), f.GetAfter(), f.GetDiff())
-		}
-	}
-	return digest(lines)
-}
+// shown returns the fingerprint of the plan that a form showed. A form without one approves nothing.
+func (r *request) shown() string { return cmp.Or(r.FormValue("shown"), "none") }
 
 type reviewView struct {
 	draftView
@@ -110,13 +104,15 @@ type reviewView struct {
 }
 
 // review shows the plan of a draft, in the words of the command line.
-func (r *request) review(ctx context.Context, d *draft, objects []*provisionrv1.Object, changes []*provisionrv1.Change, warnings []problem) *page {
+func (r *request) review(ctx context.Context, d *draft, objects []*provisionrv1.Object,
+	plan *provisionrv1.PlanResponse, warnings []problem) *page {
+	changes := plan.GetChanges()
 	p, common := r.draftPage(ctx, d, objects)
 	words, refused := plantext.Writer{Whole: true}, plantext.CountRefused(changes) > 0
 	p.view, p.Subtitle = "review", "This is the plan. Nothing has been changed yet"
 	p.Data = reviewView{
 		draftView: common, Losses: words.Losses(changes), Sections: words.Sections(changes), Summary: plantext.Summary(changes), Warnings: warnings,
-		CanApply: !refused && plantext.CountChanging(changes) > 0, Shown: planDigest(changes), RequestID: rand.Text(),
+		CanApply: !refused && plantext.CountChanging(changes) > 0, Shown: plan.GetFingerprint(), RequestID: rand.Text(),
 	}
 	switch {
 	case refused:

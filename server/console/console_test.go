@@ -66,11 +66,10 @@ func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
 
 func TestStaleOrIncompleteFormsChangeNothing(t *testing.T) {
 	f := newFixture(t)
-	expect(t, f.send("POST", "/pools/web/scale?from=2&size="), http.StatusBadRequest, "size must be")
-	expect(t, f.send("POST", "/pools/web/scale?from=2&size=4294967296"), http.StatusBadRequest, "size must be")
+	expect(t, f.send("POST", "/pools/web/scale?size="), http.StatusBadRequest, "size must be")
+	expect(t, f.send("POST", "/pools/web/scale?size=4294967296"), http.StatusBadRequest, "size must be")
 	expect(t, f.send("POST", "/pools/web/undo?to=1"), http.StatusBadRequest, "generation must be")
 	conflict := errs.Conflict.HTTPStatus()
-	expect(t, f.send("POST", "/pools/web/scale?from=0&size=1"), conflict, "was resized to 2")
 	expect(t, f.send("POST", "/runs/r/answer?comment=keep+my+words&shown="+digest([]string{"older"})), conflict, "keep my words")
 	expect(t, f.send("POST", "/workflows/w/start?shown="+digest([]string{"older"})), conflict, "have changed")
 	if f.writes != nil {
@@ -92,10 +91,6 @@ func TestPagesWorkWithoutALeader(t *testing.T) {
 	for pattern := range pages() {
 		expect(t, f.send("GET", targetOf(pattern)), http.StatusOK, "No leader answers")
 	}
-}
-
-func TestShrinkingAnAutoscaledPoolShowsTheLoss(t *testing.T) {
-	expect(t, newFixture(t).send("GET", "/pools/web/scale?review&size=1"), http.StatusOK, "the pool loses 1 machine")
 }
 
 func TestConfirmationsShowAndCountEverything(t *testing.T) {

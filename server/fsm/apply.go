@@ -60,6 +60,24 @@ func (a *applier) finish(err *errs.Error) {
 	a.SetVersion(a.version)
 }
 
+// asPlanned applies a command, and fails unless its premises hold. Some concern its outcome, which the failure then discards.
+func (a *applier) asPlanned(c *raftlogv1.Command) *errs.Error {
+	var before []*provisionrv1.Object
+	for _, p := range c.GetPremises() {
+		before = append(before, a.Object(p.GetKind(), p.GetName()))
+	}
+	if err := a.command(c); err != nil {
+		return err
+	}
+	for i, p := range c.GetPremises() {
+		kind, name := p.GetKind(), p.GetName()
+		if !proto.Equal(p, state.PremiseOf(kind, name, before[i], a.Object(kind, name))) {
+			return state.StalePlan(strings.ToLower(kind) + " " + name + " is no longer as it was")
+		}
+	}
+	return nil
+}
+
 func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 	if err := rules.Precondition(&a.Snapshot, c.GetPrecondition()); err != nil {
 		return err

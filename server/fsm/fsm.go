@@ -133,7 +133,7 @@ func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
 		}
 		return *first
 	}
-	err := a.command(r.GetCommand())
+	err := a.asPlanned(r.GetCommand())
 	if err == nil {
 		a.releaseHeld(r.GetCommand())
 	} else if !a.keep {

@@ -80,7 +80,7 @@ func sameGroups(before, after *state.Snapshot, pool *provisionrv1.Pool) bool {
 
 // reviewUnchanged asks the providers about the pools that a manifest holds unchanged, and about other pools whose firewall group follows
 // from it. The latter are reported with the first change. All share one time limit, and none can make the apply fail.
-func (d *Desk) reviewUnchanged(ctx context.Context, m Manifest) {
+func (d *Desk) reviewUnchanged(ctx context.Context, m *plan.Plan) {
 	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

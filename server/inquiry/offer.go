@@ -38,19 +38,9 @@ type inquiry struct {
 	kinds []errs.Kind
 }
 
-// Manifest is a request to apply objects, with its plan.
-type Manifest struct {
-	plan.Request
-	// Changes has one entry for each of the Objects.
-	Objects []*provisionrv1.Object
-	Changes []*provisionrv1.Change
-	// Try returns the error with which the state machine would refuse other objects, or nil.
-	Try func([]*provisionrv1.Object) error
-}
-
 // Check adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
 // warning.
-func (d *Desk) Check(ctx context.Context, m Manifest) error {
+func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
 	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
 	var pools, providers []*inquiry
 	for i, o := range objects {

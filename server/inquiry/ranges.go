@@ -41,7 +41,7 @@ func (q *inquiry) resolveNetwork(ctx context.Context) {
 
 // checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
-func checkOverlaps(ctx context.Context, m Manifest, asked []*inquiry) {
+func checkOverlaps(ctx context.Context, m *plan.Plan, asked []*inquiry) {
 	objects := m.Objects
 	resolved := slices.DeleteFunc(slices.Clone(asked), func(q *inquiry) bool { return q.completed == nil || len(q.change.Errors) > 0 })
 	try := func(networks ...*inquiry) error {
@@ -51,7 +51,7 @@ func checkOverlaps(ctx context.Context, m Manifest, asked []*inquiry) {
 			with = slices.DeleteFunc(with, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
 			with = append(with, state.ObjectOf(q.completed))
 		}
-		err := m.Try(with)
+		_, err := m.Try(with)
 		if err == nil {
 			objects = with
 		}

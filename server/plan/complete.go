@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/version"
@@ -91,4 +93,59 @@ func dropLocalNetwork(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) {
 	if builtIn && !slices.Equal(spec.Providers(s), []string{spec.LocalName}) {
 		s.Network = ""
 	}
+}
+
+// admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
+func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
+	if err := own(snapshot, objects); err != nil {
+		return nil, err
+	}
+	objects, err := Complete(ctx, snapshot, objects)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range objects {
+		before := snapshot.Object(spec.KindOf(o), spec.Name(o))
+		if at := spec.Metadata(before).GetDeleted(); at != nil {
+			return nil, errs.New(errs.Conflict, "cannot change %s %q: it is being deleted", spec.KindOf(o), spec.Name(o)).
+				WithHint("wait until it is gone, or choose another name")
+		}
+		if p := o.GetProvider(); p != nil {
+			if err := bound(snapshot, before.GetProvider(), p); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return objects, nil
+}
+
+// withoutOutputFields returns the objects without their output-only fields. The version stays, as a precondition.
+func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object {
+	out := make([]*provisionrv1.Object, len(objects))
+	for i, o := range objects {
+		o = proto.CloneOf(o)
+		if m := spec.Metadata(o); m != nil {
+			m.Uid, m.Generation, m.Created, m.Deleted = "", 0, nil, nil
+		}
+		if p := o.GetPool(); p != nil {
+			p.Status, p.Rollout, p.Initializations, p.Fleet, p.Images, p.Origin = nil, nil, nil, nil, nil, nil
+		}
+		if p := o.GetProvider(); p != nil {
+			p.Status, p.Outage = nil, nil
+		}
+		if n := o.GetNetwork(); n != nil {
+			n.Written, n.HostRoutes = nil, false
+		}
+		if v := o.GetVpn(); v != nil {
+			v.Held = nil
+		}
+		if p := o.GetVpnPeer(); p != nil {
+			p.Address = ""
+		}
+		if w := o.GetWorkflow(); w != nil {
+			w.Status = nil
+		}
+		out[i] = o
+	}
+	return out
 }

@@ -19,7 +19,8 @@ var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |wit
 
 // consequences describes how a pool change affects its machines, and reports whether any come or go. The future state determines which
 // are removed.
-func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
+func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
+	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
 	size, then := after.GetSpec().GetSize(), future.Pool(after.GetMetadata().GetName())
 	if then.GetSpec().GetSize() != size {
@@ -53,6 +54,7 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 			created++
 		case outdated != "":
 			line("replace", index)
+			r.loseMachine(MachineReplaced, m)
 			lost.add("machine %s-%d is replaced, with %s: %s", name, index, DisksOf(m), outdated)
 			if future.Misplaced(after, m) != "" {
 				movers = append(movers, m)
@@ -68,13 +70,14 @@ func consequences(snapshot, future *state.Snapshot, before, after *provisionrv1.
 		if state.Stays(then, index) {
 			continue
 		}
-		deleteMachine(have[index], c)
+		r.deleteMachine(have[index], c)
 		deleted++
 	}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		heir := snapshot.Machine(snapshot.Slot(have[index].GetSpec().GetSlot()).GetHeir())
 		if heir != nil && heir != have[index] && !leaving(heir) && (!state.Stays(then, index) || future.Outdated(after, heir) != "") {
 			line("delete the replacement of", index)
+			r.loseMachine(ReplacementDeleted, heir)
 			lost.add("the replacement of %s-%d at provider %s is deleted before it takes over, with %s",
 				name, index, heir.GetSpec().GetProvider(), DisksOf(heir))
 		}
@@ -138,7 +141,8 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 	return !state.SameButForSize(future.CurrentRevision(snapshot.Pool(pool)), future.CurrentRevision(future.Pool(pool)))
 }
 
-func deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
+func (r *Plan) deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
+	r.loseMachine(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
 	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), DisksOf(m)))
 }

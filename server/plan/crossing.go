@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/crossing"
 )
 
-// Cross adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not be.
-func (r Request) Cross(changes []*provisionrv1.Change) (refusal error) {
+// cross adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not be.
+func (r *Plan) cross(changes []*provisionrv1.Change) (refusal error) {
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c *provisionrv1.Change) bool {
 		return c.Action == None || c.Kind != "Pool" && c.Kind != "Network" && c.Kind != "Vpn"
 	})
@@ -41,7 +41,7 @@ func (r Request) Cross(changes []*provisionrv1.Change) (refusal error) {
 }
 
 // end names an end of a verdict.
-func (r Request) end(e crossing.End) string {
+func (r *Plan) end(e crossing.End) string {
 	switch {
 	case e.Pool == "":
 		return "the servers"
@@ -52,7 +52,7 @@ func (r Request) end(e crossing.End) string {
 }
 
 // warnOfUnknownNetworks warns of names that have no effect. They are no error, so that the network of a finished move can be deleted.
-func (r Request) warnOfUnknownNetworks(c *provisionrv1.Change) {
+func (r *Plan) warnOfUnknownNetworks(c *provisionrv1.Change) {
 	o := r.After.Object(c.Kind, c.Name)
 	for _, name := range slices.Concat(o.GetNetwork().GetSpec().GetRoutedTo(), o.GetVpn().GetSpec().GetNetworks()) {
 		if r.After.Network(name) == nil {

@@ -1,7 +1,7 @@
 // Package plan says what a request would do: which fields change, which machines come and go, what is lost or newly exposed, and what
 // happens to other pools.
 //
-// A plan is a pure function of the state before and after the request: no I/O, no clock. The state machine makes the state after, so
+// [Make] makes every plan, as a pure function of the request and the state: no I/O, no clock. The state machine makes the state after, so
 // a plan never repeats its rules. What only machines know is fetched by the caller and passed in, see [Sample]. A context only ends
 // the work early.
 //

@@ -50,6 +50,7 @@ func (n *neighbours) leaveBehind(c *provisionrv1.Change, was, is *provisionrv1.P
 			before, _, _ := reach.Policies(n.before, n.before.Pool(pool)) // Validation refuses rules that give an error.
 			after, _, _ := reach.Policies(n.after, other)
 			for _, t := range reach.LeftBehind(before, after, name, from, to) {
+				n.lose(IngressClosed, pool, trafficKey(t))
 				text := fmt.Sprintf("%s is not open to %s in network %s; name pool:%[2]s in the rule", portsOf(t), name, at.Network)
 				c.Losses = append(c.Losses, n.line(c, pool, text))
 			}
@@ -82,19 +83,21 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 		return nil // Validation refuses such rules.
 	}
 	oldIn.Policy, newIn.Policy = slices.DeleteFunc(oldIn.Policy, agentRule), slices.DeleteFunc(newIn.Policy, agentRule)
-	say := func(format string, from, to firewall.Side) {
+	say := func(kind LossKind, format string, from, to firewall.Side) {
 		all, ok := firewall.Gained(from, to)
 		if !ok {
 			lost.add("the firewall has too many sources and ports to compare: this change may open or close something")
 		}
 		for _, t := range all {
+			n.lose(kind, is.GetMetadata().GetName(), trafficKey(t))
 			lost.add(format, portsOf(t), n.sourceName(t.Source))
 		}
 	}
-	say("%s is opened to %s", oldIn, newIn)
-	say("%s is no longer open to %s", newIn, oldIn)
+	say(IngressOpened, "%s is opened to %s", oldIn, newIn)
+	say(IngressClosed, "%s is no longer open to %s", newIn, oldIn)
 	if HasGroup(n.before, was) {
 		for _, kept := range missing(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), itself) {
+			n.lose(IngressOpened, is.GetMetadata().GetName(), kept)
 			lost.add("the cloud may no longer keep out %s", kept)
 		}
 	}
@@ -104,11 +107,13 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	case wasFree && !isFree:
 		lost.add("the machines can connect only where the egress rules allow")
 	default:
-		say("the machines can now connect to %[2]s on %[1]s", oldOut, newOut)
-		say("the machines can no longer connect to %[2]s on %[1]s", newOut, oldOut)
+		say(EgressOpened, "the machines can now connect to %[2]s on %[1]s", oldOut, newOut)
+		say(EgressClosed, "the machines can no longer connect to %[2]s on %[1]s", newOut, oldOut)
 	}
 	return distinct(lost)
 }
+
+func trafficKey(t firewall.Traffic) string { return fmt.Sprint(t.Protocol, t.Ports, t.Source) }
 
 // portsOf returns a text such as "tcp 80,8000-8010" or "protocol vrrp".
 func portsOf(t firewall.Traffic) string {
@@ -141,7 +146,7 @@ func HasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 }
 
 // closesPort reports whether an existing pool's firewall stops admitting something.
-func (r Request) closesPort(pool string) bool {
+func (r *Plan) closesPort(pool string) bool {
 	before, _, _ := reach.Policies(r.Before, r.Before.Pool(pool)) // Validation refuses rules that give an error.
 	after, _, _ := reach.Policies(r.After, r.After.Pool(pool))
 	closed, _ := firewall.Gained(after, before)

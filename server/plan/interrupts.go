@@ -32,7 +32,7 @@ type Sample struct {
 
 // Sample picks at most limit machines for a caller with a role, or returns nil if the change reconfigures no pool. connected holds the
 // machines whose agents have a session.
-func (r Request) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected map[string]bool, limit int) *Sample {
+func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected map[string]bool, limit int) *Sample {
 	if c.Kind != "Pool" || c.Action != Update || !reconfigured(r.Before, r.After, c.Name) {
 		return nil
 	}

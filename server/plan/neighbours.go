@@ -25,6 +25,7 @@ type neighbours struct {
 	// sees reports whether the caller may know of a pool, and gone whether the caller has hung up.
 	sees func(pool string) bool
 	gone func() bool
+	lose func(kind LossKind, pool, subject string)
 	// uses returns the references of all pools by what they refer to.
 	uses func() map[firewall.Source][]use
 	// compared are the pools whose firewall an earlier change has covered. originsTold is the same for the cluster's zones.
@@ -34,15 +35,15 @@ type neighbours struct {
 
 // use is a part of a pool that depends on the machines of a pool or role.
 type use struct {
-	pool string
+	pool, part string
 	// follows is what happens when those machines change, and loses what happens when they are gone.
 	follows, loses string
 }
 
-func newNeighbours(ctx context.Context, r Request) *neighbours {
+func newNeighbours(ctx context.Context, r *Plan) *neighbours {
 	return &neighbours{
 		before: r.Before, after: r.After, compared: map[string]bool{},
-		sees: r.Sees, gone: func() bool { return ctx.Err() != nil },
+		lose: r.lose, sees: r.Sees, gone: func() bool { return ctx.Err() != nil },
 		uses: sync.OnceValue(func() map[firewall.Source][]use {
 			all := map[firewall.Source][]use{}
 			for p := range r.After.Pools() {
@@ -56,8 +57,8 @@ func newNeighbours(ctx context.Context, r Request) *neighbours {
 // addUses adds a pool's references, including those to itself.
 func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 	name, spec := p.GetMetadata().GetName(), p.GetSpec()
-	add := func(target firewall.Source, follows, loses string) {
-		all[target] = append(all[target], use{name, follows, loses})
+	add := func(target firewall.Source, part, follows, loses string) {
+		all[target] = append(all[target], use{name, part, follows, loses})
 	}
 	for _, site := range sites.Templates(spec) {
 		listed := tmpl.Pools(site.Text)
@@ -66,12 +67,13 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 		}
 		for _, pool := range listed {
 			what, then := site.Kind+" "+site.Name, sequel(spec, site)
-			add(poolSource(pool), what+" is rendered again"+then, what+" no longer lists these machines"+then)
+			add(poolSource(pool), site.Kind+"/"+site.Name, what+" is rendered again"+then, what+" no longer lists these machines"+then)
 		}
 	}
 	for _, s := range spec.GetServices() {
 		for _, w := range s.GetWaitFor() {
-			add(poolSource(w.GetPool()), "", "service "+s.GetName()+" cannot start any more, because it waits for this pool")
+			add(poolSource(w.GetPool()), "waitFor/"+s.GetName(), "",
+				"service "+s.GetName()+" cannot start any more, because it waits for this pool")
 		}
 	}
 	rules, _ := firewall.Parse(spec.GetFirewall()) // Validation has checked it.
@@ -89,7 +91,7 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 				s = poolSource(pool)
 			}
 			if s.Kind == firewall.Pool || s.Kind == firewall.Role {
-				add(s, "firewall rule "+r.Name+" follows these machines", loses)
+				add(s, "rule/"+r.Name, "firewall rule "+r.Name+" follows these machines", loses)
 			}
 		}
 	}
@@ -178,6 +180,7 @@ func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
 func (n *neighbours) losePool(pool *provisionrv1.Pool, c *provisionrv1.Change) {
 	for _, u := range n.usesOf(c.Name, pool.GetSpec().GetRoles()) {
 		if u.pool != c.Name {
+			n.lose(ReferenceBroken, u.pool, u.part)
 			c.Losses = append(c.Losses, n.line(c, u.pool, u.loses))
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -22,26 +21,16 @@ const (
 	None   = "none"
 )
 
-// Request is all that a plan depends on. Every field is required.
-type Request struct {
-	// Before and After are the state without and with the request.
-	Before, After *state.Snapshot
-	Now           time.Time
-	// Sees reports whether the caller may know of a pool.
-	Sees func(pool string) bool
-}
-
-// Applying describes the effect of applying the objects, with one change for each. It fails only if ctx ends.
-func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) ([]*provisionrv1.Change, error) {
+// applying describes the effect of applying the objects, with one change for each. It fails only if ctx ends.
+func (r *Plan) applying(ctx context.Context) error {
 	snapshot, after := r.Before, r.After
-	var changes []*provisionrv1.Change
 	others := newNeighbours(ctx, r)
-	for _, o := range objects {
+	for _, o := range r.Objects {
 		if err := ctx.Err(); err != nil {
-			return nil, err
+			return err
 		}
 		c := &provisionrv1.Change{Action: Update, Kind: spec.KindOf(o), Name: spec.Name(o)}
-		changes = append(changes, c)
+		r.Changes = append(r.Changes, c)
 		before := snapshot.Object(c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
 		if p := before.GetPool(); p != nil {
@@ -58,7 +47,7 @@ func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) (
 		}
 		turnover := false
 		if p := o.GetPool(); p != nil {
-			turnover = consequences(snapshot, after, before.GetPool(), p, c)
+			turnover = r.consequences(before.GetPool(), p, c)
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, cronWarnings(p.GetSpec())...)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
@@ -73,7 +62,7 @@ func (r Request) Applying(ctx context.Context, objects []*provisionrv1.Object) (
 		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
 		others.describe(c, turnover)
 	}
-	return changes, nil
+	return nil
 }
 
 // changedFields lists the user's changes, ignoring the values that a provider added.

@@ -56,3 +56,10 @@ func TestReferencesAreCheap(t *testing.T) {
 		t.Errorf("it takes %.0f allocations", n)
 	}
 }
+
+func TestRequestCannotSayWhatWasWritten(t *testing.T) {
+	n := &provisionrv1.Network{Written: &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24"}}
+	if got := withoutOutputFields([]*provisionrv1.Object{state.ObjectOf(n)})[0].GetNetwork().GetWritten(); got != nil {
+		t.Errorf("written is %v, want none", got)
+	}
+}

@@ -12,7 +12,9 @@ func TestStepThatMatchesNoPoolIsWarnedOf(t *testing.T) {
 	for role, want := range map[string]int{"databse": 1, "{{ .Params.role }}": 0} {
 		steps := []*provisionrv1.WorkflowStep{{Tell: "hello"}, {Machines: &provisionrv1.MachineWork{Role: role}}}
 		w := state.ObjectOf(&provisionrv1.Workflow{Spec: &provisionrv1.WorkflowSpec{Steps: steps}})
-		changes, err := Request{Before: empty, After: empty}.Applying(t.Context(), []*provisionrv1.Object{w})
+		p := &Plan{Request: Request{Before: empty}, After: empty, Objects: []*provisionrv1.Object{w}}
+		err := p.applying(t.Context())
+		changes := p.Changes
 		if err != nil || len(changes[0].Warnings) != want {
 			t.Errorf("%s: got %v, %v, want %d warnings", role, changes, err, want)
 		}

@@ -55,6 +55,11 @@ func readManifest(local *Loopback, r *http.Request, req manifestRequest) error {
 		}
 		apply.Wait = durationpb.New(wait)
 	}
+	if apply, ok := req.(*provisionrv1.ApplyRequest); ok && r.URL.Query().Has("fingerprint") {
+		if apply.Fingerprint = r.URL.Query().Get("fingerprint"); apply.Fingerprint == "" {
+			return errs.New(errs.Invalid, "cannot use fingerprint: it is empty").WithHint("send the one that /v1/plan returned")
+		}
+	}
 	body, err = protojson.Marshal(req)
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return err

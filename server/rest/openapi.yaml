@@ -262,6 +262,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
       responses:
         4XX:
@@ -1147,6 +1153,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -1337,6 +1349,12 @@ paths:
         - in: query
           name: requestId
           schema:
+            type: string
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
             type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
@@ -1599,6 +1617,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -2661,6 +2685,12 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -2784,6 +2814,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -2897,6 +2933,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -3319,6 +3361,12 @@ paths:
           name: requestId
           schema:
             type: string
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -3559,6 +3607,12 @@ paths:
           name: abandon
           schema:
             type: boolean
+        - description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          in: query
+          name: fingerprint
+          schema:
+            maxLength: 128
+            type: string
         - $ref: '#/components/parameters/IdempotencyKey'
         - $ref: '#/components/parameters/IfMatch'
       responses:
@@ -4099,6 +4153,12 @@ components:
     ApplyBody:
       additionalProperties: false
       properties:
+        fingerprint:
+          description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          maxLength: 128
+          type:
+            - string
+            - "null"
         objects:
           items:
             $ref: '#/components/schemas/ObjectInput'
@@ -4687,6 +4747,9 @@ components:
           items:
             $ref: '#/components/schemas/FieldChange'
           type: array
+        fingerprint:
+          description: 'For a planned deletion: identifies its effects, for the request that deletes the object.'
+          type: string
         generation:
           description: 'For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.'
           pattern: ^-?[0-9]+$
@@ -4745,6 +4808,7 @@ components:
         - generation
         - effects
         - moves
+        - fingerprint
       type: object
     ChangeInput:
       additionalProperties: false
@@ -4774,6 +4838,11 @@ components:
             $ref: '#/components/schemas/FieldChangeInput'
           type:
             - array
+            - "null"
+        fingerprint:
+          description: 'For a planned deletion: identifies its effects, for the request that deletes the object.'
+          type:
+            - string
             - "null"
         generation:
           anyOf:
@@ -11216,6 +11285,14 @@ components:
           type:
             - array
             - "null"
+        scaleTo:
+          description: Plan ScalePool to this size instead of Apply. The only object names the pool.
+          format: int64
+          maximum: 10000
+          minimum: 0
+          type:
+            - integer
+            - "null"
       type: object
     PlanMachinesBody:
       additionalProperties: false
@@ -11254,15 +11331,23 @@ components:
       type: object
     PlanResponse:
       properties:
+        binding:
+          description: 'True from feature level 7: every server honours fingerprints, in one step with the write. Before, older servers may ignore them.'
+          type: boolean
         changes:
           items:
             $ref: '#/components/schemas/Change'
           type: array
+        fingerprint:
+          description: Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own.
+          type: string
         version:
           $ref: '#/components/schemas/Version'
           description: The state version that the plan is based on.
       required:
         - changes
+        - fingerprint
+        - binding
       type: object
     PlannedAction:
       description: PlannedAction is one command, script, request, manifest, action or wait.
@@ -14379,6 +14464,12 @@ components:
     ScalePoolBody:
       additionalProperties: false
       properties:
+        fingerprint:
+          description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          maxLength: 128
+          type:
+            - string
+            - "null"
         requestId:
           type:
             - string
@@ -16754,6 +16845,12 @@ components:
           type:
             - boolean
             - "null"
+        fingerprint:
+          description: The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+          maxLength: 128
+          type:
+            - string
+            - "null"
         generation:
           anyOf:
             - pattern: ^-?[0-9]+$
@@ -16777,6 +16874,9 @@ components:
       properties:
         change:
           $ref: '#/components/schemas/Change'
+        fingerprint:
+          description: 'In a dry run: identifies the plan''s effects.'
+          type: string
         generation:
           description: The new generation or, in a dry run, the generation that would be undone.
           pattern: ^-?[0-9]+$
@@ -16790,6 +16890,7 @@ components:
       required:
         - to
         - generation
+        - fingerprint
       type: object
     UpgradeAgentsBody:
       additionalProperties: false

@@ -50,7 +50,9 @@ type Change struct {
 	// What changes on machines although their own spec does not, such as a file of another pool that lists this one's members.
 	Effects []string `protobuf:"bytes,30,rep,name=effects,proto3" json:"effects,omitempty"`
 	// How machines move to another provider or network: from where to where, in which order, what is copied and what stays behind.
-	Moves         []string `protobuf:"bytes,35,rep,name=moves,proto3" json:"moves,omitempty"`
+	Moves []string `protobuf:"bytes,35,rep,name=moves,proto3" json:"moves,omitempty"`
+	// For a planned deletion: identifies its effects, for the request that deletes the object.
+	Fingerprint   string `protobuf:"bytes,36,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +185,13 @@ func (x *Change) GetMoves() []string {
 	return nil
 }
 
+func (x *Change) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
 // FieldChange is a change to one spec field, identified by its path in the manifest.
 type FieldChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -259,7 +268,7 @@ var File_provisionr_v1_change_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_change_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\"\x8a\x03\n" +
+	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\"\xac\x03\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -279,7 +288,8 @@ const file_provisionr_v1_change_proto_rawDesc = "" +
 	"generation\x18\x10 \x01(\x04R\n" +
 	"generation\x12\x18\n" +
 	"\aeffects\x18\x1e \x03(\tR\aeffects\x12\x14\n" +
-	"\x05moves\x18# \x03(\tR\x05moves\"c\n" +
+	"\x05moves\x18# \x03(\tR\x05moves\x12 \n" +
+	"\vfingerprint\x18$ \x01(\tR\vfingerprint\"c\n" +
 	"\vFieldChange\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +

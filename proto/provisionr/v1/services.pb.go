@@ -357,9 +357,11 @@ func (x *ResourcePlan) GetInterrupts() string {
 
 // PlanRequest holds either objects to apply or objects to delete.
 type PlanRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Objects       []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
-	Deletions     []*Deletion            `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Objects   []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	Deletions []*Deletion            `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`
+	// Plan ScalePool to this size instead of Apply. The only object names the pool.
+	ScaleTo       *uint32 `protobuf:"varint,3,opt,name=scale_to,json=scaleTo,proto3,oneof" json:"scale_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +408,13 @@ func (x *PlanRequest) GetDeletions() []*Deletion {
 		return x.Deletions
 	}
 	return nil
+}
+
+func (x *PlanRequest) GetScaleTo() uint32 {
+	if x != nil && x.ScaleTo != nil {
+		return *x.ScaleTo
+	}
+	return 0
 }
 
 // Deletion names an object whose deletion is to be planned. Its Change has the action delete, and errors if it would be refused.
@@ -466,7 +475,11 @@ type PlanResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The state version that the plan is based on.
-	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	Version *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own.
+	Fingerprint string `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// True from feature level 7: every server honours fingerprints, in one step with the write. Before, older servers may ignore them.
+	Binding       bool `protobuf:"varint,4,opt,name=binding,proto3" json:"binding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -515,6 +528,20 @@ func (x *PlanResponse) GetVersion() *Version {
 	return nil
 }
 
+func (x *PlanResponse) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+func (x *PlanResponse) GetBinding() bool {
+	if x != nil {
+		return x.Binding
+	}
+	return false
+}
+
 type ApplyRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Objects []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
@@ -523,7 +550,9 @@ type ApplyRequest struct {
 	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
 	Wait *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
-	Origins       map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Origins map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +613,13 @@ func (x *ApplyRequest) GetOrigins() map[string]*Origin {
 		return x.Origins
 	}
 	return nil
+}
+
+func (x *ApplyRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
 }
 
 type ApplyResponse struct {
@@ -1279,9 +1315,11 @@ func (x *GetPoolRequest) GetWait() *durationpb.Duration {
 }
 
 type DeletePoolRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1330,11 +1368,20 @@ func (x *DeletePoolRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *DeletePoolRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
 type ScalePoolRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Size          uint32                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Size      uint32                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,6 +1433,13 @@ func (x *ScalePoolRequest) GetSize() uint32 {
 func (x *ScalePoolRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *ScalePoolRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
 	}
 	return ""
 }
@@ -2635,8 +2689,10 @@ type UndoRolloutRequest struct {
 	// Report the changes without making them.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// If set, the request fails unless this is the current generation.
-	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	RequestId     string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	RequestId  string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2706,14 +2762,23 @@ func (x *UndoRolloutRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *UndoRolloutRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
 type UndoRolloutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The generation whose spec is restored.
 	To     uint64  `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
 	Change *Change `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
 	// The new generation or, in a dry run, the generation that would be undone.
-	Generation    uint64   `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Version       *Version `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	Generation uint64   `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Version    *Version `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	// In a dry run: identifies the plan's effects.
+	Fingerprint   string `protobuf:"bytes,5,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2774,6 +2839,13 @@ func (x *UndoRolloutResponse) GetVersion() *Version {
 		return x.Version
 	}
 	return nil
+}
+
+func (x *UndoRolloutResponse) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
 }
 
 type ListRevisionsRequest struct {
@@ -5931,7 +6003,9 @@ type DeleteInfraRequest struct {
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Delete a provider even if it does not answer, or still has instances or kept disks. They stay where they are.
-	Abandon       bool `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"`
+	Abandon bool `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5992,6 +6066,13 @@ func (x *DeleteInfraRequest) GetAbandon() bool {
 		return x.Abandon
 	}
 	return false
+}
+
+func (x *DeleteInfraRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
 }
 
 type GetObjectRequest struct {
@@ -7349,9 +7430,11 @@ func (x *WorkflowInfo) GetLastState() string {
 }
 
 type DeleteWorkflowRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7396,6 +7479,13 @@ func (x *DeleteWorkflowRequest) GetName() string {
 func (x *DeleteWorkflowRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DeleteWorkflowRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
 	}
 	return ""
 }
@@ -10730,9 +10820,11 @@ func (x *ListUsersResponse) GetNextPageToken() string {
 }
 
 type DeleteUserRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
+	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10777,6 +10869,13 @@ func (x *DeleteUserRequest) GetName() string {
 func (x *DeleteUserRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *DeleteUserRequest) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
 	}
 	return ""
 }
@@ -11223,23 +11322,28 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
 	"\n" +
 	"interrupts\x18\x04 \x01(\tR\n" +
-	"interrupts\"\x8b\x01\n" +
+	"interrupts\"\xc2\x01\n" +
 	"\vPlanRequest\x12:\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\aobjects\x12@\n" +
-	"\tdeletions\x18\x02 \x03(\v2\x17.provisionr.v1.DeletionB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\tdeletions\";\n" +
+	"\tdeletions\x18\x02 \x03(\v2\x17.provisionr.v1.DeletionB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\tdeletions\x12(\n" +
+	"\bscale_to\x18\x03 \x01(\rB\b\xbaH\x05*\x03\x18\x90NH\x00R\ascaleTo\x88\x01\x01B\v\n" +
+	"\t_scale_to\";\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1b\n" +
-	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"q\n" +
+	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"\xad\x01\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xc5\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\tR\vfingerprint\x12\x18\n" +
+	"\abinding\x18\x04 \x01(\bR\abinding\"\xf1\x02\n" +
 	"\fApplyRequest\x12<\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\x12&\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18@R\trequestId\x12-\n" +
 	"\x04wait\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12M\n" +
-	"\aorigins\x18\v \x03(\v2(.provisionr.v1.ApplyRequest.OriginsEntryB\t\xbaH\x06\x9a\x01\x03\x10\xe8\aR\aorigins\x1aQ\n" +
+	"\aorigins\x18\v \x03(\v2(.provisionr.v1.ApplyRequest.OriginsEntryB\t\xbaH\x06\x9a\x01\x03\x10\xe8\aR\aorigins\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\x1aQ\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\"\xa6\x01\n" +
@@ -11293,16 +11397,18 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12-\n" +
-	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"F\n" +
+	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\"r\n" +
 	"\x11DeletePoolRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"c\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\x8f\x01\n" +
 	"\x10ScalePoolRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\x04size\x18\x02 \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\x04size\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"{\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"{\n" +
 	"\rWriteResponse\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x128\n" +
 	"\brollouts\x18\n" +
@@ -11411,7 +11517,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x14SteerRolloutResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x120\n" +
-	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x90\x01\n" +
+	"\aversion\x18\x03 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xbc\x01\n" +
 	"\x12UndoRolloutRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x17\n" +
@@ -11420,14 +11526,16 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"generation\x18\x04 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x05 \x01(\tR\trequestId\"\xa6\x01\n" +
+	"request_id\x18\x05 \x01(\tR\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\xc8\x01\n" +
 	"\x13UndoRolloutResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12-\n" +
 	"\x06change\x18\x02 \x01(\v2\x15.provisionr.v1.ChangeR\x06change\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x120\n" +
-	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"h\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12 \n" +
+	"\vfingerprint\x18\x05 \x01(\tR\vfingerprint\"h\n" +
 	"\x14ListRevisionsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x84\x01\n" +
@@ -11671,13 +11779,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\tproviders\x18\x01 \x03(\v2\x17.provisionr.v1.ProviderR\tproviders\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"u\n" +
+	"\x10_next_page_token\"\xa1\x01\n" +
 	"\x12DeleteInfraRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x18\n" +
-	"\aabandon\x18\x04 \x01(\bR\aabandon\"d\n" +
+	"\aabandon\x18\x04 \x01(\bR\aabandon\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"d\n" +
 	"\x10GetObjectRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x82\x01\n" +
@@ -11786,11 +11895,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04next\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\tR\x04last\x12\x1d\n" +
 	"\n" +
-	"last_state\x18\x04 \x01(\tR\tlastState\"J\n" +
+	"last_state\x18\x04 \x01(\tR\tlastState\"v\n" +
 	"\x15DeleteWorkflowRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"\xeb\x01\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"\xeb\x01\n" +
 	"\x14SteerWorkflowRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
 	"\x06action\x18\x02 \x01(\tB#\xbaH r\x1eR\asuspendR\x06resumeR\vacknowledgeR\x06action\x12 \n" +
@@ -12030,11 +12140,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x11ListUsersResponse\x12)\n" +
 	"\x05users\x18\x01 \x03(\v2\x13.provisionr.v1.UserR\x05users\x12+\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
-	"\x10_next_page_token\"F\n" +
+	"\x10_next_page_token\"r\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x0f \x01(\tR\trequestId\"x\n" +
+	"request_id\x18\x0f \x01(\tR\trequestId\x12*\n" +
+	"\vfingerprint\x18\x14 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\vfingerprint\"x\n" +
 	"\x17IssueCertificateRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1c\n" +
 	"\x03csr\x18\x02 \x01(\fB\n" +
@@ -12819,6 +12930,7 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_pool_proto_init()
 	file_provisionr_v1_vpn_proto_init()
 	file_provisionr_v1_workflow_proto_init()
+	file_provisionr_v1_services_proto_msgTypes[4].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[16].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[25].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[53].OneofWrappers = []any{}

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -283,7 +283,9 @@ type Command struct {
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
 	// A hash of the API request. A request is refused if its ID was used before with another fingerprint.
-	Fingerprint   []byte `protobuf:"bytes,201,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	Fingerprint []byte `protobuf:"bytes,201,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// What the command's approved plan rests on. The command is refused unless all of them hold.
+	Premises      []*Premise `protobuf:"bytes,202,rep,name=premises,proto3" json:"premises,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -861,6 +863,13 @@ func (x *Command) GetFingerprint() []byte {
 	return nil
 }
 
+func (x *Command) GetPremises() []*Premise {
+	if x != nil {
+		return x.Premises
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1213,6 +1222,78 @@ func (*Command_ReleaseDisks) isCommand_Kind() {}
 
 func (*Command_RecordBake) isCommand_Kind() {}
 
+// Premise is an object as a plan found it.
+type Premise struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind as in a manifest, for example Pool.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Unset if the object did not exist. It has no version, because that also follows the object's status.
+	Metadata *v1.Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// For a pool: the numbers of the slots that the command gives up. Their choice depends on the machines' health.
+	Leaving       []uint32 `protobuf:"varint,4,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Premise) Reset() {
+	*x = Premise{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Premise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Premise) ProtoMessage() {}
+
+func (x *Premise) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Premise.ProtoReflect.Descriptor instead.
+func (*Premise) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Premise) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Premise) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Premise) GetMetadata() *v1.Metadata {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *Premise) GetLeaving() []uint32 {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
+}
+
 // Precondition requires that an object exists or, with absent, that it does not.
 type Precondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1228,7 +1309,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	mi := &file_raftlog_v1_log_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1321,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[3]
+	mi := &file_raftlog_v1_log_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1334,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Precondition) GetKind() string {
@@ -1296,7 +1377,7 @@ type SetRecord struct {
 
 func (x *SetRecord) Reset() {
 	*x = SetRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	mi := &file_raftlog_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1389,7 @@ func (x *SetRecord) String() string {
 func (*SetRecord) ProtoMessage() {}
 
 func (x *SetRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[4]
+	mi := &file_raftlog_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1402,7 @@ func (x *SetRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRecord.ProtoReflect.Descriptor instead.
 func (*SetRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetRecord) GetZone() string {
@@ -1356,7 +1437,7 @@ type InitCluster struct {
 
 func (x *InitCluster) Reset() {
 	*x = InitCluster{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[5]
+	mi := &file_raftlog_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1449,7 @@ func (x *InitCluster) String() string {
 func (*InitCluster) ProtoMessage() {}
 
 func (x *InitCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[5]
+	mi := &file_raftlog_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1462,7 @@ func (x *InitCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitCluster.ProtoReflect.Descriptor instead.
 func (*InitCluster) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *InitCluster) GetCluster() *v1.Cluster {
@@ -1411,7 +1492,7 @@ type PutMember struct {
 
 func (x *PutMember) Reset() {
 	*x = PutMember{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[6]
+	mi := &file_raftlog_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1504,7 @@ func (x *PutMember) String() string {
 func (*PutMember) ProtoMessage() {}
 
 func (x *PutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[6]
+	mi := &file_raftlog_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1517,7 @@ func (x *PutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMember.ProtoReflect.Descriptor instead.
 func (*PutMember) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutMember) GetMember() *v1.Member {
@@ -1469,7 +1550,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[7]
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1562,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[7]
+	mi := &file_raftlog_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1575,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveMember) GetName() string {
@@ -1517,7 +1598,7 @@ type InitializeService struct {
 
 func (x *InitializeService) Reset() {
 	*x = InitializeService{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1610,7 @@ func (x *InitializeService) String() string {
 func (*InitializeService) ProtoMessage() {}
 
 func (x *InitializeService) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[8]
+	mi := &file_raftlog_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1623,7 @@ func (x *InitializeService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitializeService.ProtoReflect.Descriptor instead.
 func (*InitializeService) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InitializeService) GetMachine() string {
@@ -1584,7 +1665,7 @@ type LoseMachines struct {
 
 func (x *LoseMachines) Reset() {
 	*x = LoseMachines{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1596,7 +1677,7 @@ func (x *LoseMachines) String() string {
 func (*LoseMachines) ProtoMessage() {}
 
 func (x *LoseMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[9]
+	mi := &file_raftlog_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1609,7 +1690,7 @@ func (x *LoseMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseMachines.ProtoReflect.Descriptor instead.
 func (*LoseMachines) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LoseMachines) GetProvider() string {
@@ -1632,7 +1713,7 @@ type RecordAccount struct {
 
 func (x *RecordAccount) Reset() {
 	*x = RecordAccount{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1725,7 @@ func (x *RecordAccount) String() string {
 func (*RecordAccount) ProtoMessage() {}
 
 func (x *RecordAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[10]
+	mi := &file_raftlog_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1738,7 @@ func (x *RecordAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAccount.ProtoReflect.Descriptor instead.
 func (*RecordAccount) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecordAccount) GetProvider() string {
@@ -1693,7 +1774,7 @@ type RecordOutage struct {
 
 func (x *RecordOutage) Reset() {
 	*x = RecordOutage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1786,7 @@ func (x *RecordOutage) String() string {
 func (*RecordOutage) ProtoMessage() {}
 
 func (x *RecordOutage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[11]
+	mi := &file_raftlog_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1799,7 @@ func (x *RecordOutage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordOutage.ProtoReflect.Descriptor instead.
 func (*RecordOutage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecordOutage) GetProvider() string {
@@ -1750,7 +1831,7 @@ type PinImage struct {
 
 func (x *PinImage) Reset() {
 	*x = PinImage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1843,7 @@ func (x *PinImage) String() string {
 func (*PinImage) ProtoMessage() {}
 
 func (x *PinImage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[12]
+	mi := &file_raftlog_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1856,7 @@ func (x *PinImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinImage.ProtoReflect.Descriptor instead.
 func (*PinImage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PinImage) GetPool() string {
@@ -1824,7 +1905,7 @@ type ApplyObjects struct {
 
 func (x *ApplyObjects) Reset() {
 	*x = ApplyObjects{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +1917,7 @@ func (x *ApplyObjects) String() string {
 func (*ApplyObjects) ProtoMessage() {}
 
 func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[13]
+	mi := &file_raftlog_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +1930,7 @@ func (x *ApplyObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyObjects.ProtoReflect.Descriptor instead.
 func (*ApplyObjects) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ApplyObjects) GetObjects() []*v1.Object {
@@ -1899,7 +1980,7 @@ type DeleteObject struct {
 
 func (x *DeleteObject) Reset() {
 	*x = DeleteObject{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +1992,7 @@ func (x *DeleteObject) String() string {
 func (*DeleteObject) ProtoMessage() {}
 
 func (x *DeleteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[14]
+	mi := &file_raftlog_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2005,7 @@ func (x *DeleteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObject.ProtoReflect.Descriptor instead.
 func (*DeleteObject) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteObject) GetKind() string {
@@ -1951,7 +2032,7 @@ type ScalePool struct {
 
 func (x *ScalePool) Reset() {
 	*x = ScalePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2044,7 @@ func (x *ScalePool) String() string {
 func (*ScalePool) ProtoMessage() {}
 
 func (x *ScalePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[15]
+	mi := &file_raftlog_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2057,7 @@ func (x *ScalePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScalePool.ProtoReflect.Descriptor instead.
 func (*ScalePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScalePool) GetName() string {
@@ -2009,7 +2090,7 @@ type CreateMachine struct {
 
 func (x *CreateMachine) Reset() {
 	*x = CreateMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2102,7 @@ func (x *CreateMachine) String() string {
 func (*CreateMachine) ProtoMessage() {}
 
 func (x *CreateMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[16]
+	mi := &file_raftlog_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2115,7 @@ func (x *CreateMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMachine.ProtoReflect.Descriptor instead.
 func (*CreateMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CreateMachine) GetId() string {
@@ -2088,7 +2169,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2181,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[17]
+	mi := &file_raftlog_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2194,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HandOver) GetSlot() string {
@@ -2163,7 +2244,7 @@ type AbortCopy struct {
 
 func (x *AbortCopy) Reset() {
 	*x = AbortCopy{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2256,7 @@ func (x *AbortCopy) String() string {
 func (*AbortCopy) ProtoMessage() {}
 
 func (x *AbortCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[18]
+	mi := &file_raftlog_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2269,7 @@ func (x *AbortCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCopy.ProtoReflect.Descriptor instead.
 func (*AbortCopy) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AbortCopy) GetId() string {
@@ -2216,7 +2297,7 @@ type ReleaseDisks struct {
 
 func (x *ReleaseDisks) Reset() {
 	*x = ReleaseDisks{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2309,7 @@ func (x *ReleaseDisks) String() string {
 func (*ReleaseDisks) ProtoMessage() {}
 
 func (x *ReleaseDisks) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[19]
+	mi := &file_raftlog_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +2322,7 @@ func (x *ReleaseDisks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseDisks.ProtoReflect.Descriptor instead.
 func (*ReleaseDisks) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReleaseDisks) GetSlot() string {
@@ -2273,7 +2354,7 @@ type DiskHome struct {
 
 func (x *DiskHome) Reset() {
 	*x = DiskHome{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2366,7 @@ func (x *DiskHome) String() string {
 func (*DiskHome) ProtoMessage() {}
 
 func (x *DiskHome) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[20]
+	mi := &file_raftlog_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2379,7 @@ func (x *DiskHome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskHome.ProtoReflect.Descriptor instead.
 func (*DiskHome) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiskHome) GetSlot() string {
@@ -2340,7 +2421,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2433,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[21]
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2446,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -2395,7 +2476,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2488,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2501,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -2457,7 +2538,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2550,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2563,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -2517,7 +2598,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2610,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2623,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -2573,7 +2654,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2666,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2679,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -2634,7 +2715,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2727,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2740,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -2695,7 +2776,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2707,7 +2788,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2720,7 +2801,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EndTurn) GetId() string {
@@ -2771,7 +2852,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2783,7 +2864,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2796,7 +2877,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -2895,7 +2976,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2907,7 +2988,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2920,7 +3001,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -2954,7 +3035,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3047,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3060,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -3027,7 +3108,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3120,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3133,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -3073,7 +3154,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3085,7 +3166,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3098,7 +3179,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -3123,7 +3204,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3135,7 +3216,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3148,7 +3229,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -3196,7 +3277,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3289,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3221,7 +3302,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -3246,7 +3327,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3339,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3352,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -3316,7 +3397,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3409,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3422,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -3386,7 +3467,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3479,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3492,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -3464,7 +3545,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +3557,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +3570,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -3568,7 +3649,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3661,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3674,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -3629,7 +3710,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3722,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3735,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -3689,7 +3770,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +3782,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +3795,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -3765,7 +3846,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3858,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3871,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetPhase) GetId() string {
@@ -3934,7 +4015,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4027,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4040,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -4003,7 +4084,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4096,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4109,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BindKey) GetId() string {
@@ -4069,7 +4150,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,7 +4162,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4094,7 +4175,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Quarantine) GetId() string {
@@ -4121,7 +4202,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4214,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4227,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -4180,7 +4261,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4192,7 +4273,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4205,7 +4286,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -4259,7 +4340,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4352,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4365,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -4315,7 +4396,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4408,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4421,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Authority) GetId() string {
@@ -4394,7 +4475,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4487,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4500,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -4447,7 +4528,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4540,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4553,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -4523,7 +4604,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4616,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4629,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -4582,7 +4663,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4675,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4688,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -4628,7 +4709,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4721,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4734,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -4676,7 +4757,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4769,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4782,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -4739,7 +4820,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +4832,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +4845,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -4808,7 +4889,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4820,7 +4901,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4833,7 +4914,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4873,7 +4954,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4885,7 +4966,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4898,7 +4979,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -4919,7 +5000,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5012,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5025,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -4977,7 +5058,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4989,7 +5070,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5002,7 +5083,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -5026,7 +5107,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5119,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5132,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Revocation) GetId() string {
@@ -5084,7 +5165,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5177,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5190,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -5130,7 +5211,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5223,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5236,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -5182,7 +5263,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5275,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5288,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -5253,7 +5334,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5346,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5359,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Bake) GetId() string {
@@ -5398,7 +5479,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5491,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5504,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -5451,7 +5532,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5463,7 +5544,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5476,7 +5557,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BootStage) GetId() string {
@@ -5517,7 +5598,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5610,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5623,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -5747,7 +5828,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5840,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5853,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5805,7 +5886,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +5898,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +5911,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -5908,7 +5989,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x85!\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xbd!\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -5985,8 +6066,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeB\x04\xb0\xed\x18\x06H\x00R\n" +
 	"recordBake\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
-	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprintB\x06\n" +
-	"\x04kind\"\x82\x01\n" +
+	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprint\x126\n" +
+	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremisesB\x06\n" +
+	"\x04kind\"\x80\x01\n" +
+	"\aPremise\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x123\n" +
+	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x18\n" +
+	"\aleaving\x18\x04 \x03(\rR\aleaving\"\x82\x01\n" +
 	"\fPrecondition\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x122\n" +
@@ -6376,258 +6463,262 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
 	(*Request)(nil),                   // 2: raftlog.v1.Request
 	(*Command)(nil),                   // 3: raftlog.v1.Command
-	(*Precondition)(nil),              // 4: raftlog.v1.Precondition
-	(*SetRecord)(nil),                 // 5: raftlog.v1.SetRecord
-	(*InitCluster)(nil),               // 6: raftlog.v1.InitCluster
-	(*PutMember)(nil),                 // 7: raftlog.v1.PutMember
-	(*RemoveMember)(nil),              // 8: raftlog.v1.RemoveMember
-	(*InitializeService)(nil),         // 9: raftlog.v1.InitializeService
-	(*LoseMachines)(nil),              // 10: raftlog.v1.LoseMachines
-	(*RecordAccount)(nil),             // 11: raftlog.v1.RecordAccount
-	(*RecordOutage)(nil),              // 12: raftlog.v1.RecordOutage
-	(*PinImage)(nil),                  // 13: raftlog.v1.PinImage
-	(*ApplyObjects)(nil),              // 14: raftlog.v1.ApplyObjects
-	(*DeleteObject)(nil),              // 15: raftlog.v1.DeleteObject
-	(*ScalePool)(nil),                 // 16: raftlog.v1.ScalePool
-	(*CreateMachine)(nil),             // 17: raftlog.v1.CreateMachine
-	(*HandOver)(nil),                  // 18: raftlog.v1.HandOver
-	(*AbortCopy)(nil),                 // 19: raftlog.v1.AbortCopy
-	(*ReleaseDisks)(nil),              // 20: raftlog.v1.ReleaseDisks
-	(*DiskHome)(nil),                  // 21: raftlog.v1.DiskHome
-	(*RecordNotice)(nil),              // 22: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 23: raftlog.v1.RecordRestart
-	(*RecordGrowth)(nil),              // 24: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 25: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 26: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 27: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 28: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 29: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 30: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 31: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 32: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 33: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 34: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 35: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 36: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 37: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 38: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 39: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 40: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 41: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 42: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 43: raftlog.v1.SetPhase
-	(*RecordProven)(nil),              // 44: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 45: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 46: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 47: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 48: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 49: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 50: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 51: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 52: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 53: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 54: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 55: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 56: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 57: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 58: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 59: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 60: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 61: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 62: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 63: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 64: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 65: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 66: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 67: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 68: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 69: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 70: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 71: raftlog.v1.AppliedRequest
-	nil,                               // 72: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 73: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 74: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 75: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 76: provisionr.v1.Caller
-	(*v1.Version)(nil),                // 77: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 78: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 79: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 80: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 81: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 82: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 83: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 84: provisionr.v1.Undo
-	(*v1.Notice)(nil),                 // 85: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 86: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 87: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 88: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 89: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 90: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 91: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 92: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 93: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 94: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 95: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 96: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 97: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 98: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 99: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 100: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 101: provisionr.v1.ZoneKey
-	(*v1.Origin)(nil),                 // 102: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 103: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 104: google.protobuf.FieldOptions
+	(*Premise)(nil),                   // 4: raftlog.v1.Premise
+	(*Precondition)(nil),              // 5: raftlog.v1.Precondition
+	(*SetRecord)(nil),                 // 6: raftlog.v1.SetRecord
+	(*InitCluster)(nil),               // 7: raftlog.v1.InitCluster
+	(*PutMember)(nil),                 // 8: raftlog.v1.PutMember
+	(*RemoveMember)(nil),              // 9: raftlog.v1.RemoveMember
+	(*InitializeService)(nil),         // 10: raftlog.v1.InitializeService
+	(*LoseMachines)(nil),              // 11: raftlog.v1.LoseMachines
+	(*RecordAccount)(nil),             // 12: raftlog.v1.RecordAccount
+	(*RecordOutage)(nil),              // 13: raftlog.v1.RecordOutage
+	(*PinImage)(nil),                  // 14: raftlog.v1.PinImage
+	(*ApplyObjects)(nil),              // 15: raftlog.v1.ApplyObjects
+	(*DeleteObject)(nil),              // 16: raftlog.v1.DeleteObject
+	(*ScalePool)(nil),                 // 17: raftlog.v1.ScalePool
+	(*CreateMachine)(nil),             // 18: raftlog.v1.CreateMachine
+	(*HandOver)(nil),                  // 19: raftlog.v1.HandOver
+	(*AbortCopy)(nil),                 // 20: raftlog.v1.AbortCopy
+	(*ReleaseDisks)(nil),              // 21: raftlog.v1.ReleaseDisks
+	(*DiskHome)(nil),                  // 22: raftlog.v1.DiskHome
+	(*RecordNotice)(nil),              // 23: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 24: raftlog.v1.RecordRestart
+	(*RecordGrowth)(nil),              // 25: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 26: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 27: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 28: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 29: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 30: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 31: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 32: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 33: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 34: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 35: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 36: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 37: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 38: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 39: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 40: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 41: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 42: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 43: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 44: raftlog.v1.SetPhase
+	(*RecordProven)(nil),              // 45: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 46: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 47: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 48: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 49: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 50: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 51: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 52: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 53: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 54: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 55: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 56: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 57: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 58: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 59: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 60: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 61: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 62: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 63: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 64: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 65: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 66: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 67: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 68: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 69: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 70: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 71: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 72: raftlog.v1.AppliedRequest
+	nil,                               // 73: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 74: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 75: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 76: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 77: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 78: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 79: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 80: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 81: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 82: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 83: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 84: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 85: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 86: provisionr.v1.Undo
+	(*v1.Notice)(nil),                 // 87: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 88: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 89: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 90: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 91: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 92: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 93: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 94: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 95: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 96: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 97: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 98: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 99: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 100: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 101: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 102: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 103: provisionr.v1.ZoneKey
+	(*v1.Origin)(nil),                 // 104: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 105: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 106: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	75,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	76,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	76,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	77,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
-	6,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
-	7,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
-	8,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
-	14,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
-	15,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
-	16,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
-	17,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	42,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	43,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	45,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	46,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	47,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	48,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	49,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	51,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	53,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	59,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	60,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	61,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	64,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	65,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	68,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	18,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	22,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	25,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	56,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	57,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	54,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	55,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	10,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	26,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	27,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	28,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	29,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	23,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	30,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	32,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	9,   // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	63,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	5,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	36,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	39,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	40,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	41,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	38,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	33,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	34,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	35,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	11,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	13,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	31,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	37,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	44,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	12,  // 57: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	24,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	19,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	20,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	67,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	4,   // 62: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	77,  // 63: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	78,  // 64: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	79,  // 65: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	80,  // 66: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	81,  // 67: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	82,  // 68: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	83,  // 69: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	80,  // 70: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	84,  // 71: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	72,  // 72: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	85,  // 73: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	75,  // 74: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	75,  // 75: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	86,  // 76: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	87,  // 77: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	75,  // 78: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	73,  // 79: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	88,  // 80: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	89,  // 81: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	90,  // 82: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	75,  // 83: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	75,  // 84: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	91,  // 85: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	92,  // 86: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	93,  // 87: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	94,  // 88: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	95,  // 89: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	75,  // 90: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	96,  // 91: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	96,  // 92: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	75,  // 93: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	97,  // 94: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	75,  // 95: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	86,  // 96: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	86,  // 97: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	98,  // 98: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	99,  // 99: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	93,  // 100: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	100, // 101: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	75,  // 102: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	93,  // 103: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	75,  // 104: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	50,  // 105: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	74,  // 106: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	52,  // 107: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	90,  // 108: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	101, // 109: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	101, // 110: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	90,  // 111: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	75,  // 112: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	75,  // 113: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	58,  // 114: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	75,  // 115: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	62,  // 116: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 117: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	75,  // 118: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	75,  // 119: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	95,  // 120: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	66,  // 121: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	70,  // 122: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	79,  // 123: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	80,  // 124: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	99,  // 125: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	50,  // 126: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	52,  // 127: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	58,  // 128: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	71,  // 129: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	62,  // 130: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	21,  // 131: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	66,  // 132: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	77,  // 133: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	77,  // 134: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	102, // 135: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	103, // 136: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	104, // 137: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	138, // [138:138] is the sub-list for method output_type
-	138, // [138:138] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	137, // [137:138] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
+	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
+	9,   // 6: raftlog.v1.Command.remove_member:type_name -> raftlog.v1.RemoveMember
+	15,  // 7: raftlog.v1.Command.apply_objects:type_name -> raftlog.v1.ApplyObjects
+	16,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
+	17,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
+	18,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
+	43,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	44,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	46,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	47,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	48,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	49,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	50,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	52,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	54,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	60,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	61,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	62,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	65,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	66,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	69,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	19,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	23,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	26,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	57,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	58,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	55,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	56,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	11,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	27,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	28,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	29,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	30,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	24,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	31,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	33,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	10,  // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	64,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	6,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	37,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	40,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	41,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	42,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	39,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	34,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	35,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	36,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	12,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	14,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	32,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	38,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	45,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	13,  // 57: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	25,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	20,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	21,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	68,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	5,   // 62: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 63: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	78,  // 64: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	79,  // 65: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	80,  // 66: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	81,  // 67: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	82,  // 68: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	83,  // 69: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	84,  // 70: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	85,  // 71: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	82,  // 72: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	86,  // 73: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	73,  // 74: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	87,  // 75: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	76,  // 76: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	76,  // 77: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	88,  // 78: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	89,  // 79: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	76,  // 80: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	74,  // 81: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	90,  // 82: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	91,  // 83: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	92,  // 84: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	76,  // 85: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	76,  // 86: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	93,  // 87: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	94,  // 88: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	95,  // 89: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	96,  // 90: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	97,  // 91: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	76,  // 92: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	98,  // 93: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	98,  // 94: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	76,  // 95: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	99,  // 96: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	76,  // 97: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	88,  // 98: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	88,  // 99: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	100, // 100: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	101, // 101: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	95,  // 102: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	102, // 103: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	76,  // 104: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	95,  // 105: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	76,  // 106: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	51,  // 107: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	75,  // 108: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	53,  // 109: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	92,  // 110: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	103, // 111: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	103, // 112: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	92,  // 113: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	76,  // 114: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	76,  // 115: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	59,  // 116: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	76,  // 117: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	63,  // 118: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 119: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	76,  // 120: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	76,  // 121: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	97,  // 122: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	67,  // 123: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	71,  // 124: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	81,  // 125: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	82,  // 126: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	101, // 127: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	51,  // 128: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	53,  // 129: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	59,  // 130: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	72,  // 131: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	63,  // 132: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	22,  // 133: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	67,  // 134: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	79,  // 135: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	79,  // 136: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	104, // 137: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	105, // 138: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	106, // 139: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	140, // [140:140] is the sub-list for method output_type
+	140, // [140:140] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	139, // [139:140] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -6695,9 +6786,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_ReleaseDisks)(nil),
 		(*Command_RecordBake)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[68].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[69].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -6717,7 +6808,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   74,
+			NumMessages:   75,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -1,0 +1,129 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/runplan"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// LossKind says what is lost or exposed. The values enter fingerprints, so add new ones at the end.
+type LossKind int
+
+// Kinds of losses.
+const (
+	MachineDeleted LossKind = iota
+	MachineReplaced
+	ReplacementDeleted
+	TokenDeleted
+	ReferenceBroken
+	IngressOpened
+	IngressClosed
+	EgressOpened
+	EgressClosed
+)
+
+// Loss is one thing that a request removes or exposes. It is the same for every caller.
+type Loss struct {
+	Kind LossKind
+	// Pool is the one that suffers it, if any.
+	Pool string
+	// Subject names the slot, token, part of the pool or traffic.
+	Subject string
+}
+
+func (r *Plan) lose(kind LossKind, pool, subject string) {
+	if r.Before.Pool(pool).GetMetadata().GetDeleted() == nil {
+		r.Losses = append(r.Losses, Loss{kind, pool, subject})
+	}
+}
+
+// loseMachine leaves out what happens without the request too, so that a plan outlasts the progress of an earlier change.
+func (r *Plan) loseMachine(kind LossKind, m *provisionrv1.Machine) {
+	pool := r.Before.Pool(m.GetSpec().GetPool())
+	goesAnyway := !state.Stays(pool, m.GetSpec().GetIndex())
+	replacedAnyway := kind == MachineReplaced && r.Before.Outdated(pool, m) != ""
+	if !goesAnyway && !replacedAnyway {
+		r.lose(kind, m.GetSpec().GetPool(), m.GetSpec().GetSlot())
+	}
+}
+
+// Fingerprint identifies the plan's effects in this cluster. A second part, after a dot, stands for losses that providers told of.
+func (r *Plan) Fingerprint() string {
+	facts := []string{r.Before.Cluster().GetId()}
+	for _, o := range r.Command.GetApplyObjects().GetObjects() {
+		o = proto.CloneOf(o)
+		spec.Metadata(o).Version = nil // It is a condition, not an effect.
+		facts = append(facts, runplan.Hash(o))
+	}
+	for _, c := range r.Changes {
+		m := spec.Metadata(r.Before.Object(c.Kind, c.Name))
+		edit := &provisionrv1.Change{Action: c.Action, Kind: c.Kind, Name: c.Name, Fields: c.Fields}
+		if c.Action == Delete {
+			edit.Generation = m.GetGeneration() // The whole spec is lost.
+		}
+		facts = append(facts, m.GetUid()+runplan.Hash(edit))
+	}
+	for _, loss := range r.Losses {
+		facts = append(facts, fmt.Sprintf("%d %q %q", loss.Kind, loss.Pool, loss.Subject))
+	}
+	if len(r.reported) == 0 {
+		return digest(facts)
+	}
+	return digest(facts) + "." + digest(r.reported)
+}
+
+func digest(set []string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(set)))))
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// Bind fails unless the plan can be carried out and has the approved effects. It then gives the command its premises, so that the state
+// machine refuses it if they change before the commit.
+func (r *Plan) Bind(approved string) error {
+	if r.Refused != nil {
+		return r.Refused
+	}
+	// Providers may be silent this time, or not have been asked.
+	unreported, _, _ := strings.Cut(approved, ".")
+	if now := r.Fingerprint(); now != approved && now != unreported {
+		return state.StalePlan("other fields would change, or other things would be lost")
+	}
+	if r.Before.FeatureLevel() >= state.LevelPremises {
+		r.Command.Premises = r.premises()
+	}
+	return r.Rejected
+}
+
+// premises covers the request's objects, the places of its pools, and the pools that lose something.
+func (r *Plan) premises() (all []*raftlogv1.Premise) {
+	seen := map[[2]string]bool{}
+	add := func(kind, name string) {
+		if key := [2]string{kind, name}; name != "" && !seen[key] {
+			seen[key] = true
+			all = append(all, state.PremiseOf(kind, name, r.Before.Object(kind, name), r.After.Object(kind, name)))
+		}
+	}
+	for _, c := range r.Changes {
+		add(c.Kind, c.Name)
+		if pool := r.After.Object(c.Kind, c.Name).GetPool(); pool != nil {
+			add("Vpn", pool.GetSpec().GetVpn().GetName())
+			for _, at := range r.After.NamedPlaces(pool) {
+				add("Provider", at.Provider)
+				add("Network", at.Network)
+			}
+		}
+	}
+	for _, loss := range r.Losses {
+		add("Pool", loss.Pool)
+	}
+	return all
+}
