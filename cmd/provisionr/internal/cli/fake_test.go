@@ -180,12 +180,19 @@ func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionr
 		f.index++
 		changes[0].Losses = []string{fmt.Sprintf("machine growing-%d is deleted", f.index)}
 	}
-	return &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}, nil
+	plan := &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}
+	if len(changes) > 0 && changes[0].Name == "bound" { // For other pools, this is a server before 0.4.0.
+		plan.Binding, plan.Fingerprint = true, fmt.Sprint(f.pools["bound"].GetSpec().GetSize())
+	}
+	return plan, nil
 }
 
 func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if r.Fingerprint != "" && r.Fingerprint != fmt.Sprint(f.pools["bound"].GetSpec().GetSize()) {
+		return nil, errs.New(errs.Stale, "the plan has changed")
+	}
 	changes := f.changes(r.Objects)
 	for i, o := range r.Objects {
 		if p := o.GetPool(); p != nil {

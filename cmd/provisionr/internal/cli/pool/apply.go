@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -47,13 +49,15 @@ type applyFlags struct {
 	text        preview.Text
 	yes, noWait bool
 	atOnce      bool
+	// saved is the request of a saved plan, or nil.
+	saved *provisionrv1.ApplyRequest
 }
 
 // NewApply returns the command `apply`.
 func NewApply(o *session.Options) *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
-		Use:   "apply -f FILE",
+		Use:   "apply -f FILE | apply PLAN",
 		Short: "Apply a manifest and wait until its pools are ready",
 		Long: `Create or update all objects in a manifest, atomically.
 
@@ -61,15 +65,22 @@ The command shows the plan, starting with anything it would remove, and asks for
 then reports progress until the change is proven on every machine. By default one machine gets the
 change first, and service restarts stay within safety.maxUnavailable.
 
+Given a file from "provisionr plan --out", it applies exactly that plan without asking, or nothing
+if the plan's effects have changed.
+
 The exit code is 1 if the change is halted, rolled back, or superseded by another one before it is
 proven. Ctrl-C stops the waiting, not the rollout.
 
 In an emergency, --at-once changes all machines together, even if that causes an outage.`,
 		Example: `  provisionr apply -f zk.yaml --ssh-key ~/.ssh/id_ed25519.pub
-  provisionr apply -f pools/ --yes --no-wait`,
-		Args: cobra.NoArgs,
+  provisionr apply -f pools/ --yes --no-wait
+  provisionr apply web.plan`,
+		Args: cobra.MaximumNArgs(1),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return applySaved(o, cmd, f, args[0])
+		}
 		objects, err := f.manifest.read(cmd.Context(), o.Streams)
 		if err != nil {
 			return err
@@ -92,9 +103,16 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	if err != nil {
 		return err
 	}
+	if f.saved != nil && !plan.Binding {
+		return notBinding()
+	}
 	f.text.Changes(s.Out, plan.Changes)
 	if n := plantext.CountRefused(plan.Changes); n > 0 {
 		return preview.Refusal(n)
+	}
+	// A plan without changes is never sent, so the servers would not notice.
+	if f.saved != nil && plantext.CountChanging(plan.Changes) == 0 && f.saved.Fingerprint != plan.Fingerprint {
+		return errs.New(errs.Stale, "it would change nothing now, so it may have been applied already")
 	}
 	var pools []string
 	for _, o := range objects {
@@ -103,7 +121,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		}
 	}
 	n, together := plantext.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
-	if n > 0 || together {
+	if n > 0 && f.saved == nil || together {
 		var question strings.Builder
 		f.text.Losses(&question, plan.Changes)
 		if together {
@@ -114,16 +132,18 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			return err
 		}
 	}
-	if n > 0 && !f.yes {
-		if err := preview.StillPlanned(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan.Changes); err != nil {
+	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
+	if n > 0 && !f.yes && f.saved == nil {
+		if req.Fingerprint, err = preview.Approved(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
 			return err
 		}
 	}
-	goals, origins := goalsOf(pools, false), f.manifest.origins(objects)
+	goals := goalsOf(pools, false)
 	if n == 0 {
-		adopt(ctx, c, plan.GetVersion(), objects, origins)
+		adopt(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
-		applied, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, Origins: origins, RequestId: session.RequestID()})
+		req.RequestId = session.RequestID()
+		applied, err := c.Manifests.Apply(ctx, req)
 		if err != nil {
 			return err
 		}

@@ -218,13 +218,15 @@ func (d *deleter) declared(ctx context.Context, c *session.Client, objects []*pr
 
 // one deletes an object that was named exactly. With --yes it needs no plan, and so no provider that answers.
 func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error {
+	var approved []string
 	if !d.yes {
+		var err error
 		question := fmt.Sprintf(deletables[rank(item.kind)].question, item.name)
-		if err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
+		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
 			return err
 		}
 	}
-	return d.run(ctx, c, []doomed{item}, nil)
+	return d.run(ctx, c, []doomed{item}, nil, approved)
 }
 
 // several shows what has matched and what would be lost, also with --yes, and deletes nothing unless all can go.
@@ -248,10 +250,11 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 	}
 	freed := func(kind, name string) bool { return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 }
 	question := "delete " + render.Counted(len(all), "object") + "?"
-	if err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question); err != nil {
+	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)
+	if err != nil {
 		return err
 	}
-	return d.run(ctx, c, all, users)
+	return d.run(ctx, c, all, users, approved)
 }
 
 func namesOf(all []doomed, kind string) (names []string) {
@@ -272,16 +275,26 @@ func planOf(all []doomed) (deletions []*provisionrv1.Deletion) {
 	return deletions
 }
 
-// run deletes in order. A pool uses things until its last machine is gone.
-func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, users map[doomed][]doomed) error {
+// partsOf names, by kind, what the plan of a deletion includes and can also be deleted on its own.
+var partsOf = map[string]string{"zone": "record", "user": "token", "provider": "disk"}
+
+// run deletes in order. A pool uses things until its last machine is gone. approved is nil, or has a fingerprint for each of planOf(all).
+func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, users map[doomed][]doomed, approved []string) error {
 	leaving := namesOf(all, "pool")
 	for i, item := range all {
+		var fingerprint string
+		if approved != nil && manifestKind(item.kind) != "" {
+			fingerprint, approved = approved[0], approved[1:]
+		}
+		if part := partsOf[item.kind]; len(namesOf(all[:i], part)) > 0 {
+			fingerprint = "" // This command itself has changed what goes with it.
+		}
 		var err error
 		if leaving != nil && (item.kind == "disk" || len(namesOf(users[item], "pool")) > 0) {
 			err, leaving = d.awaitPools(ctx, c, leaving), nil
 		}
 		if err == nil {
-			err = item.delete(ctx, c, d.abandon)
+			err = item.delete(ctx, c, d.abandon, fingerprint)
 		}
 		if err != nil {
 			if len(all) > 1 {

@@ -60,9 +60,10 @@ func manifestKind(kind string) string {
 	return ""
 }
 
-func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool) (err error) {
+func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (err error) {
 	id := session.RequestID()
-	switch infra := (&provisionrv1.DeleteInfraRequest{Kind: d.kind + "s", Name: d.name, RequestId: id, Abandon: abandon}); d.kind {
+	infra := &provisionrv1.DeleteInfraRequest{Kind: d.kind + "s", Name: d.name, RequestId: id, Abandon: abandon, Fingerprint: fingerprint}
+	switch d.kind {
 	case "machine":
 		_, err = c.Machines.DeleteMachine(ctx, &provisionrv1.DeleteMachineRequest{Name: d.name, RequestId: id})
 	case "record":
@@ -71,17 +72,17 @@ func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool) (er
 			_, err = c.Infra.DeleteRecord(ctx, request)
 		}
 	case "workflow":
-		_, err = c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: d.name, RequestId: id})
+		_, err = c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: d.name, RequestId: id, Fingerprint: fingerprint})
 	case "vpn", "vpn-peer":
 		_, err = c.Vpns.DeleteVpn(ctx, infra)
 	case "pool":
-		_, err = c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: d.name, RequestId: id})
+		_, err = c.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: d.name, RequestId: id, Fingerprint: fingerprint})
 	case "secret":
 		_, err = c.Secrets.DeleteSecret(ctx, &provisionrv1.DeleteSecretRequest{Name: d.name, RequestId: id})
 	case "token":
 		_, err = c.Access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: d.name, RequestId: id})
 	case "user":
-		_, err = c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: d.name})
+		_, err = c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: d.name, Fingerprint: fingerprint})
 	default:
 		_, err = c.Infra.DeleteInfra(ctx, infra)
 	}

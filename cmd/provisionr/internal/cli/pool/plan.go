@@ -2,12 +2,11 @@ package pool
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
@@ -16,12 +15,15 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/plantext"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 type planFlags struct {
 	manifest manifestFlags
 	output   render.Output
 	text     preview.Text
+	// out is the file to save the plan in.
+	out string
 	// machines asks the machines; timeout is how long each may take.
 	machines bool
 	timeout  time.Duration
@@ -38,10 +40,14 @@ func NewPlan(o *session.Options) *cobra.Command {
 The exit code is 0 if nothing would change, 2 if something would, and 1 on an error, including a
 change that a provider rejects.
 
+With --out, the plan is also saved, and "provisionr apply PLAN" applies exactly that. The file holds
+the whole manifest, with its variables and sources, but no values of secrets.
+
 With --machines, each connected machine reports the files, packages and other resources it would
 change. Without a manifest, machines report how they differ from their current desired state. An
 unreachable machine counts as a change.`,
 		Example: `  provisionr plan -f web.yaml
+  provisionr plan -f web.yaml --out web.plan
   provisionr plan --machines -f web.yaml
   provisionr plan --machines web`,
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
@@ -68,6 +74,8 @@ unreachable machine counts as a change.`,
 	f.text.Register(cmd)
 	cmd.Flags().BoolVar(&f.machines, "machines", false, "show what would change on each machine")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Second, "with --machines: how long to wait for each machine")
+	cmd.Flags().StringVar(&f.out, "out", "", "save the plan in this file, for apply")
+	cmd.MarkFlagsMutuallyExclusive("out", "machines")
 	f.output.Register(cmd, "text", "json", "yaml")
 	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
 }
@@ -82,6 +90,12 @@ func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFla
 	}
 	if n := plantext.CountRefused(response.Changes); n > 0 {
 		return preview.Refusal(n)
+	}
+	if f.out != "" {
+		if err := savePlan(ctx, c, f, objects, response); err != nil {
+			return err
+		}
+		fmt.Fprintf(s.Err, "saved; apply exactly this with `provisionr apply %s`\n", f.out)
 	}
 	if plantext.CountChanging(response.Changes) > 0 {
 		return session.ExitChanges

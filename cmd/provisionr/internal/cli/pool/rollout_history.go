@@ -96,7 +96,13 @@ your manifest: revert that too, or the next apply brings the change back.`,
 			if err := session.Confirm(ctx, o.Streams, yes, question.String()); err != nil {
 				return err
 			}
-			r, err := c.Rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: session.RequestID()})
+			req := &provisionrv1.UndoRolloutRequest{
+				Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: session.RequestID(),
+			}
+			if !yes {
+				req.Fingerprint = plan.GetFingerprint()
+			}
+			r, err := c.Rollouts.UndoRollout(ctx, req)
 			if err != nil {
 				return err
 			}

@@ -44,14 +44,15 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			return errs.New(errs.Invalid, "cannot scale pool %s: %q is not a number of machines", args[0], args[1])
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			req := &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}
 			if !yes && session.Typed(o.Streams) {
-				if err := previewScaling(ctx, c, o.Streams, text, args[0], uint32(n)); err != nil {
+				if err := previewScaling(ctx, c, o.Streams, text, req); err != nil {
 					return err
 				}
 			} else if !yes {
 				logLosses(ctx, c, o.Streams, text, args[0], uint32(n))
 			}
-			if _, err := c.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}); err != nil {
+			if _, err := c.Pools.ScalePool(ctx, req); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "pool %s is to have %s\n", args[0], render.Counted(int(n), "machine"))
@@ -93,33 +94,44 @@ func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, re
 func logLosses(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, name string, size uint32) {
 	pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 	if size < pool.GetSpec().GetSize() {
-		_, _ = preview.ShowLosses(ctx, c, s, text, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}})
+		_, _ = preview.ShowLosses(ctx, c, s, text, scalePlan(pool, size))
 	}
 }
 
-// previewScaling asks before a pool shrinks, and warns if it cannot grow.
-func previewScaling(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, name string, size uint32) error {
+// previewScaling asks before a pool shrinks, and binds the request to that plan. It warns if the pool cannot grow.
+func previewScaling(ctx context.Context, c *session.Client, s render.Streams, text preview.Text, req *provisionrv1.ScalePoolRequest) error {
+	name, size := req.Name, req.Size
 	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
 	pool, err := c.Pools.GetPool(ctx, get)
 	from := pool.GetSpec().GetSize()
 	if err != nil || size == from {
 		return err
 	}
-	resized := &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}}
+	resized := scalePlan(pool, size)
 	if size > from {
 		warnOfRefusals(ctx, c, s, resized)
 		return nil
 	}
-	if _, err := preview.ShowLosses(ctx, c, s, text, resized); err != nil {
+	plan, err := preview.ShowLosses(ctx, c, s, text, resized)
+	if err != nil {
 		return err
 	}
 	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, render.Counted(int(from-size), "machine"))
 	if err := session.Confirm(ctx, s, false, question); err != nil {
 		return err
 	}
+	if plan.GetBinding() {
+		req.Fingerprint = plan.Fingerprint
+		return nil
+	}
 	pool, err = c.Pools.GetPool(ctx, get)
 	if now := pool.GetSpec().GetSize(); now > from {
 		return errs.New(errs.Conflict, "cannot scale pool %s: it has grown to %d meanwhile", name, now).WithHint("run the command again to see what would be lost now")
 	}
 	return err
+}
+
+// scalePlan requests the plan of a resize. Servers before 0.4.0 take the size from the object.
+func scalePlan(pool *provisionrv1.Pool, size uint32) *provisionrv1.PlanRequest {
+	return &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}, ScaleTo: &size}
 }

@@ -19,9 +19,10 @@ import (
 // lossesTimeout bounds the wait for a plan, which asks providers that may be down.
 const lossesTimeout = 20 * time.Second
 
-// ShowLosses prints a plan's losses, effects and warnings ahead of a question, and returns its changes. Without a plan, as from older servers,
-// it says so and returns none: the operator can still go ahead.
-func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text Text, req *provisionrv1.PlanRequest) ([]*provisionrv1.Change, error) {
+// ShowLosses prints a plan's losses, effects and warnings ahead of a question, and returns it. Without a plan, as from older servers,
+// it says so and returns nil: the operator can still go ahead.
+func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text Text,
+	req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
 	defer cancel()
 	plan, err := c.Manifests.Plan(ctx, req)
@@ -37,19 +38,32 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 		text.list(s.Err, plantext.Plain, "  effect: ", change.Effects)
 		text.list(s.Err, plantext.Warn, "  warning: ", change.Warnings)
 	}
-	return plan.GetChanges(), nil
+	return plan, nil
 }
 
-// StillPlanned refuses to go on if the cluster changed while a person read the plan, so that the request would now do something else.
-func StillPlanned(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, approved []*provisionrv1.Change) error {
+// Approved returns the fingerprint that binds a request to the plan that a person has confirmed. If the cluster
+// cannot bind it, Approved returns none, and checks as well as a client can that the plan still holds.
+func Approved(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) (string, error) {
+	if shown.Binding {
+		return shown.GetFingerprint(), nil
+	}
+	return "", stillPlanned(ctx, c, req, shown)
+}
+
+// stillPlanned plans again, and fails if the request would now do something else.
+func stillPlanned(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) error {
 	plan, err := c.Manifests.Plan(ctx, req)
 	if err != nil {
 		return err
 	}
 	for i, now := range plan.Changes {
-		sameFields := slices.EqualFunc(now.Fields, approved[i].Fields, func(a, b *provisionrv1.FieldChange) bool { return proto.Equal(a, b) })
-		newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(approved[i].Losses, loss) })
-		if !sameFields || newLoss {
+		was := shown.Changes[i]
+		same := now.Fingerprint == was.Fingerprint
+		if !shown.Binding { // Servers before 0.4.0 tell losses only in words.
+			newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(was.Losses, loss) })
+			same = !newLoss && proto.Equal(&provisionrv1.Change{Fields: now.Fields}, &provisionrv1.Change{Fields: was.Fields})
+		}
+		if !same {
 			return errs.New(errs.Conflict, "cannot go on: the plan for %s %s has changed since it was shown; nothing was changed", strings.ToLower(now.Kind), now.Name).
 				WithHint("run the command again to see the new plan")
 		}
@@ -81,24 +95,30 @@ func Refusal(n int) error {
 }
 
 // ConfirmDeletion prints what goes with objects, and asks unless yes is set. It fails if one cannot be deleted, unless freed says that an
-// earlier deletion will end its use.
+// earlier deletion will end its use. It returns a fingerprint for each deletion, which is empty if that is not bound to the plan.
 func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, text Text, deletions []*provisionrv1.Deletion,
-	freed func(kind, name string) bool, yes bool, question string) error {
+	freed func(kind, name string) bool, yes bool, question string) ([]string, error) {
 	if len(deletions) == 0 {
-		return session.Confirm(ctx, s, yes, question)
+		return nil, session.Confirm(ctx, s, yes, question)
 	}
 	req := &provisionrv1.PlanRequest{Deletions: deletions}
-	changes, err := ShowLosses(ctx, c, s, text, req)
+	plan, err := ShowLosses(ctx, c, s, text, req)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, change := range changes {
-		if len(change.Errors) > 0 && (freed == nil || !freed(change.Kind, change.Name)) {
-			return errs.New(errs.Conflict, "%s", render.Clean(strings.Join(change.Errors, "; ")))
+	fingerprints := make([]string, len(deletions))
+	for i, change := range plan.GetChanges() {
+		refused := len(change.Errors) > 0
+		if refused && (freed == nil || !freed(change.Kind, change.Name)) {
+			return nil, errs.New(errs.Conflict, "%s", render.Clean(strings.Join(change.Errors, "; ")))
+		}
+		if plan.Binding && !yes && !refused {
+			fingerprints[i] = change.Fingerprint
 		}
 	}
-	if err := session.Confirm(ctx, s, yes, question); err != nil || yes || changes == nil {
-		return err
+	if err := session.Confirm(ctx, s, yes, question); err != nil || yes || plan == nil {
+		return fingerprints, err
 	}
-	return StillPlanned(ctx, c, req, changes)
+	// Each deletion is a request of its own, and none should be made if a later one is stale already.
+	return fingerprints, stillPlanned(ctx, c, req, plan)
 }

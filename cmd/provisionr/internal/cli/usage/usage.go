@@ -62,6 +62,9 @@ func forgottenFile(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Lookup("base") == nil {
 		return nil
 	}
+	if strings.Contains(cmd.Use, "PLAN") && len(args) == 1 && !cmd.Flags().Changed("file") {
+		return nil // Only its content tells a saved plan from a manifest.
+	}
 	takesNames := strings.Contains(cmd.Use, "POOL") || strings.Contains(cmd.Use, "NAME")
 	for _, arg := range args {
 		isFile := arg == "-" || slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(arg))

@@ -122,7 +122,11 @@ func newWorkflowInstall(o *session.Options) *cobra.Command {
 						return err
 					}
 				}
-				if _, err := c.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects, RequestId: session.RequestID()}); err != nil {
+				req := &provisionrv1.ApplyRequest{Objects: objects, RequestId: session.RequestID()}
+				if !yes {
+					req.Fingerprint = plan.Fingerprint
+				}
+				if _, err := c.Manifests.Apply(ctx, req); err != nil {
 					return err
 				}
 				for _, name := range args {
@@ -143,17 +147,20 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			req := &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}
 			text, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
 			if !yes && session.Typed(o.Streams) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
-				if err := preview.ConfirmDeletion(ctx, c, o.Streams, text, deletions, nil, false, question); err != nil {
+				approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, text, deletions, nil, false, question)
+				if err != nil {
 					return err
 				}
+				req.Fingerprint = approved[0]
 			} else if !yes {
 				// Only the deletion itself may fail a script.
 				_, _ = preview.ShowLosses(ctx, c, o.Streams, text, &provisionrv1.PlanRequest{Deletions: deletions})
 			}
-			if _, err := c.Workflows.DeleteWorkflow(ctx, &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}); err != nil {
+			if _, err := c.Workflows.DeleteWorkflow(ctx, req); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "deleted workflow %s\n", args[0])
