@@ -190,6 +190,8 @@ func (d *download) compare() (string, error) {
 		return d.missing(), nil
 	case !d.installed(n):
 		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
+	case d.hasGuessedModes(n):
+		return d.want.Path + "/: its zip has no Unix modes, so its files get 0644 and its directories 0755", nil
 	}
 	return d.compareContent(dir, base, n, own)
 }
@@ -251,6 +253,9 @@ func (d *download) put(ctx context.Context) error {
 	if err := d.checkExchange(dir); err != nil {
 		return err
 	}
+	if corrected, err := d.correctModes(dir, base); err != nil || corrected && d.intact() {
+		return err
+	}
 	if err := d.checkUnwritten(dir, base); err != nil {
 		return err
 	}
@@ -278,6 +283,14 @@ func (d *download) put(ctx context.Context) error {
 		return err
 	}
 	return d.writeNote(entries)
+}
+
+// intact reports whether the download is as desired.
+func (d *download) intact() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	text, err := d.compare()
+	return text == "" && err == nil
 }
 
 // install puts a verified download in its place, and returns its entries.

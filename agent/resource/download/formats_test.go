@@ -59,7 +59,7 @@ func TestZipWithoutModes(t *testing.T) {
 	wantModes(t, h, map[string]fs.FileMode{"opt/app/lib": 0o755, "opt/app/lib/a": 0o644, "opt/app/conf/b": 0o644})
 }
 
-func TestModesOfAnEarlierAgentStay(t *testing.T) {
+func TestModesOfAnEarlierAgentAreCorrectedInPlace(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d, s := served(t, &h, zipOf(t, "lib/", "lib/a"), &agentv1.Download{Extract: true})
 	settle(t, d)
@@ -76,9 +76,8 @@ func TestModesOfAnEarlierAgentStay(t *testing.T) {
 		}
 	}
 	s.Close()
-	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("an upgrade would change %q, %v", diff.Text, err)
-	}
+	settle(t, d)
+	wantModes(t, h, map[string]fs.FileMode{"opt/app/lib": 0o755, "opt/app/lib/a": 0o644, "opt/app/lib/added": 0o666})
 }
 
 func TestDecompress(t *testing.T) {

@@ -43,7 +43,7 @@ type note struct {
 	Tree bool `json:"tree,omitempty"`
 	// Decompressed says that the file is the content of a compressed download. Its own hash is in its entry.
 	Decompressed bool `json:"decompressed,omitempty"`
-	// Modes keeps an agent of 0.3.0 from changing the modes after a rollback.
+	// Modes says that the agent knew of zips without Unix modes. Those of 0.2.0 and earlier did not.
 	Modes bool `json:"modes,omitempty"`
 	// Known means that the original file, or its absence, was recorded. Early agents did not do that.
 	Known   bool    `json:"known,omitempty"`

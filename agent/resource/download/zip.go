@@ -10,12 +10,6 @@ import (
 	"strings"
 )
 
-// The modes of entries for which a zip has no Unix mode.
-const (
-	plainFileMode fs.FileMode = 0o644
-	plainDirMode  fs.FileMode = 0o755
-)
-
 // Numbers from sections 4.4.2 and 4.4.5 of PKWARE's APPNOTE.TXT.
 const (
 	madeOnUnix  = 3
