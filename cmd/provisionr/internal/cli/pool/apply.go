@@ -65,7 +65,7 @@ The command shows the plan, starting with anything it would remove, and asks for
 then reports progress until the change is proven on every machine. By default one machine gets the
 change first, and service restarts stay within safety.maxUnavailable.
 
-Given a file from "provisionr plan --out", it applies exactly that plan without asking, or nothing
+Given a file from "provisionr plan --out PLAN", it applies exactly that plan without asking, or nothing
 if the plan's effects have changed.
 
 The exit code is 1 if the change is halted, rolled back, or superseded by another one before it is
