@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/inquiry"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
@@ -56,7 +57,7 @@ func (c cloud) launches(t *testing.T, path string, edit *strings.Replacer, machi
 	live(t, 1, c.start, trouble{}, &census{}, func(l *life) {
 		before := l.Read()
 		l.Apply(objects[1:]...)
-		l.plans(plan.Request{Before: before, After: l.Read(), Now: time.Now(), Sees: func(string) bool { return true }}, objects[1:])
+		l.plans(before, objects[1:])
 		l.Until("the machines have joined", func(s *state.Snapshot) bool {
 			return len(slices.DeleteFunc(slices.Collect(s.Machines()), func(m *provisionrv1.Machine) bool {
 				phase := m.GetStatus().GetPhase()
@@ -79,7 +80,7 @@ type one struct {
 func (o one) Provider(string) (provider.Provider, error) { return o.p, nil }
 
 // plans asks the cloud as `provisionr plan` does, and wants an image for every pool.
-func (l *life) plans(r plan.Request, objects []*provisionrv1.Object) {
+func (l *life) plans(before *state.Snapshot, objects []*provisionrv1.Object) {
 	n := memnet.Serve(l.vendor)
 	defer n.Close()
 	p, err := l.vendor.provider(n.Client())
@@ -90,9 +91,16 @@ func (l *life) plans(r plan.Request, objects []*provisionrv1.Object) {
 		return reconciletest.Seed(), nil
 	}}
 	ctx := context.Background() // The test's own belongs outside the bubble.
-	changes, err := r.Applying(ctx, objects)
+	after := l.Read()
+	planned, err := plan.Make(ctx, plan.Request{
+		Apply: objects, Before: before, Now: time.Now(), Ask: desk.Check,
+		NewID:  func() string { return "planned" },
+		Sees:   func(string) bool { return true },
+		Future: func(*raftlogv1.Command) (*state.Snapshot, error) { return after, nil },
+	})
+	var changes []*provisionrv1.Change
 	if err == nil {
-		err = desk.Check(ctx, inquiry.Manifest{Request: r, Objects: objects, Changes: changes, Try: func([]*provisionrv1.Object) error { return nil }})
+		changes, err = planned.Changes, planned.Rejected
 	}
 	if err != nil {
 		l.t.Fatal(err)
