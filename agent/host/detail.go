@@ -22,6 +22,8 @@ type Detail struct {
 	Stale bool
 	// Invocation identifies the run. It is empty if the unit has not been started since systemd loaded it.
 	Invocation string
+	// Starter is the process of the run's first start command, or 0.
+	Starter uint32
 	// Since is when the unit last became active, and Changed when its state last changed, if ever.
 	Since, Changed time.Time
 	// Restarts counts systemd's own restarts since the unit was last started on request.
@@ -95,7 +97,11 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if p["Accept"] != true {
 		d.Triggers = p.list("Triggers")
 	}
-	if start, _ := p["ExecStart"].([][]any); len(start) > 0 && d.Remains && (d.Oneshot || p["Type"] == "forking") {
+	start, _ := p["ExecStart"].([][]any)
+	if len(start) > 0 {
+		d.Starter, _ = start[0][7].(uint32)
+	}
+	if len(start) > 0 && d.Remains && (d.Oneshot || p["Type"] == "forking") {
 		d.Detached = fmt.Sprint(start[0][1])
 		pids := s.host.Processes(d.Group)
 		d.Populated = d.Sub == "running" || len(pids) > 0

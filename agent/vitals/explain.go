@@ -45,7 +45,7 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 func (m *Monitor) ExplainReload(ctx context.Context, unit string, run host.Detail, asked time.Time) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries := m.journal(ctx, run.Invocation, "--since", fmt.Sprintf("@%d.%06d", asked.Unix(), asked.Nanosecond()/1000))
+	entries := m.journal(ctx, run, "--since", fmt.Sprintf("@%d.%06d", asked.Unix(), asked.Nanosecond()/1000))
 	f := &converge.Failure{
 		Kind: cannotStart, Cause: "cannot reload " + unit, Command: m.logsCommand(cmp.Or(run.ID, unit)),
 		Next: "the service is left running; the agent tries the reload again, at least once a minute",
@@ -93,7 +93,7 @@ func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 	if one.why != nil && one.explained == run.Invocation {
 		return one.why
 	}
-	entries := m.journal(ctx, run.Invocation)
+	entries := m.journal(ctx, run)
 	why := &converge.Failure{Cause: cause(entries, run)}
 	for _, e := range entries {
 		why.Evidence = append(why.Evidence, e.text)
@@ -115,16 +115,18 @@ type entry struct {
 	own bool
 }
 
-// journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)).
-func (m *Monitor) journal(ctx context.Context, invocation string, options ...string) (entries []entry) {
-	if invocation == "" {
+// journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)). On a busy machine a process may
+// be gone before journald has looked up its unit, and then only its ID tells whose line it is.
+func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...string) (entries []entry) {
+	if run.Invocation == "" {
 		return nil
 	}
 	// The last lines may still be on their way. If this fails, those that have arrived must do.
 	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
+	starter := fmt.Sprint(run.Starter)
 	r, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: append(options,
-		"--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,_PID",
-		"_SYSTEMD_INVOCATION_ID="+invocation, "+", "INVOCATION_ID="+invocation,
+		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,_PID,_SYSTEMD_UNIT",
+		"_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter,
 	)})
 	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
 	masks := m.host.Masks()
@@ -132,9 +134,11 @@ func (m *Monitor) journal(ctx context.Context, invocation string, options ...str
 		var e struct {
 			Message json.RawMessage `json:"MESSAGE"`
 			PID     string          `json:"_PID"`
+			Unit    string          `json:"_SYSTEMD_UNIT"`
 			Micros  int64           `json:"__MONOTONIC_TIMESTAMP,string"`
 		}
-		if json.Unmarshal(line, &e) != nil {
+		err := json.Unmarshal(line, &e)
+		if reusedID := e.PID == starter && e.Unit != "" && e.Unit != run.ID; err != nil || reusedID {
 			continue
 		}
 		// A message with control characters, such as colours, is an array of bytes.

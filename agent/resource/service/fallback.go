@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -130,5 +131,12 @@ func (s *service) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.reopenSocket(ctx)
+	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	s.trial.Tainted = d.Invocation
+	return cmp.Or(err, s.saveTrial(), s.reopenSocket(ctx))
+}
+
+// cameBack reports whether systemd has already made the restart that the unit is owed. A second one would only interrupt it.
+func (s *service) cameBack(status vitals.Status) bool {
+	return s.trial.RestartOwed && s.trial.Tainted != "" && status.Run != s.trial.Tainted && len(status.Down) == 0
 }

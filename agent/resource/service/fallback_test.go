@@ -227,3 +227,24 @@ func TestAnotherModeIsReloadedAndTakenBack(t *testing.T) {
 		}
 	})
 }
+
+// eager is a picky program that systemd starts again by itself, soon after its files allow it.
+type eager struct{ picky }
+
+func (e eager) Inspect(ctx context.Context, name string) (host.Detail, error) {
+	d, err := e.Units.Inspect(ctx, name)
+	if d.Active == "failed" && e.verdict() == nil {
+		next := d
+		next.Active, next.Sub, next.Invocation = "active", "running", "by systemd"
+		e.SetDetail(name, next)
+	}
+	return d, err
+}
+
+func TestUnitThatCameBackByItselfIsNotRestarted(t *testing.T) {
+	r := servingPicky(t)
+	r.host.Units = eager{picky{r.units, r}}
+	r.files("/etc/site", "a", "/etc/port", "typo")
+	r.rejects("restart web")
+	r.rejects("")
+}

@@ -43,6 +43,10 @@ func (s *service) steer(ctx context.Context, u host.Unit, turn bool) error {
 	if err != nil {
 		return err
 	}
+	if s.cameBack(status) && !is.down {
+		s.vitals.Forgive(s.want.Name)
+		return s.took()
+	}
 	is.turn = turn
 	todo := decide(is)
 	switch {

@@ -43,6 +43,8 @@ type Trial struct {
 	// ReloadOwed and RestartOwed mean that the unit has yet to take the restored files.
 	ReloadOwed  bool `json:"reloadOwed,omitempty"`
 	RestartOwed bool `json:"restartOwed,omitempty"`
+	// Tainted is the last run that began before the files were restored.
+	Tainted string `json:"tainted,omitempty"`
 
 	// Suspects are the hashes of the files with which a reload has failed. They outlast the trial, until the unit takes a change.
 	Suspects map[string]string `json:"suspects,omitempty"`
