@@ -13,6 +13,8 @@ import (
 const (
 	// maxBytes bounds one manifest file.
 	maxBytes = 8 << 20
+	// MaxVariablesBytes bounds a file of variables.
+	MaxVariablesBytes = 16 << 20
 	// maxObjects bounds the objects of a set, as the API does.
 	maxObjects = 1000
 	// maxMachines bounds the sizes of all pools, because even a plan creates their slots.

@@ -3,6 +3,7 @@ package spec
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
@@ -85,10 +86,10 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 	return objects, nil
 }
 
-// ParseVariables reads a file with a YAML map of variables. Its limits and errors are those of a manifest.
+// ParseVariables reads a file with a YAML map of variables. Its errors are those of a manifest.
 func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
 	const hint = "write one NAME: VALUE on each line"
-	found, problems := roots(s, newAllowance(nil, Options{}))
+	found, problems := roots(s, MaxVariablesBytes, newAllowance(nil, Options{}))
 	var variables []compose.Variable
 	for i, root := range found {
 		p := Problem{File: s.Name, Line: root.Line, Column: root.Column}
@@ -113,7 +114,7 @@ func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
 func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs []*document, problems Problems) {
 	var applied, bases []*yaml.Node
 	for _, s := range sources {
-		found, err := roots(s, left)
+		found, err := roots(s, maxBytes, left)
 		if problems = append(problems, err...); s.Base {
 			bases = append(bases, found...)
 		} else {
@@ -144,9 +145,10 @@ func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs [
 }
 
 // roots returns the YAML documents of a file, up to its first syntax error.
-func roots(s Source, left *allowance) (found []*yaml.Node, _ Problems) {
-	if len(s.Data) > maxBytes {
-		return nil, Problems{{File: s.Name, Message: "the file is larger than 8 MiB", Hint: "split it, or move large content to spec.downloads"}}
+func roots(s Source, limit int, left *allowance) (found []*yaml.Node, _ Problems) {
+	if len(s.Data) > limit {
+		tooLarge := fmt.Sprintf("the file is larger than %d MiB", limit>>20)
+		return nil, Problems{{File: s.Name, Message: tooLarge, Hint: "split it, or move large content to spec.downloads"}}
 	}
 	data, problem := normalizeEncoding(s)
 	if problem != nil {

@@ -86,14 +86,14 @@ func TestValuesFileIsReportedLikeAManifest(t *testing.T) {
 		fmt.Fprintf(&many, "k%d: x\n", i)
 	}
 	for text, want := range map[string]string{
-		"":                         "warning: v.yaml: the file sets no variables",
-		"---\n# s: y\n":            "warning: v.yaml: the file sets no variables",
-		"{}":                       "warning: v.yaml: the file sets no variables",
-		"\n- s\n":                  "v.yaml:2:1: the variables are not a YAML map (write",
-		"s: a\n---\ns: b\n":        "v.yaml:3:1: the file has more than one YAML document (remove",
-		"s: a\nt: @b\n":            "v.yaml:2:1: this is not YAML: found character that cannot start any token (quote",
-		many.String():              `v.yaml:1:1: no pool declares the variable "k0" (correct`,
-		strings.Repeat("#", 9<<20): "v.yaml: the file is larger than 8 MiB (split",
+		"":                          "warning: v.yaml: the file sets no variables",
+		"---\n# s: y\n":             "warning: v.yaml: the file sets no variables",
+		"{}":                        "warning: v.yaml: the file sets no variables",
+		"\n- s\n":                   "v.yaml:2:1: the variables are not a YAML map (write",
+		"s: a\n---\ns: b\n":         "v.yaml:3:1: the file has more than one YAML document (remove",
+		"s: a\nt: @b\n":             "v.yaml:2:1: this is not YAML: found character that cannot start any token (quote",
+		many.String():               `v.yaml:1:1: no pool declares the variable "k0" (correct`,
+		strings.Repeat("#", 17<<20): "v.yaml: the file is larger than 16 MiB (split",
 	} {
 		var got string
 		warn := func(p spec.Problem) { got = "warning: " + p.String() }

@@ -25,7 +25,7 @@ import (
 )
 
 // maxManifest bounds what is read from one file, in bytes. The parser has its own, lower bound.
-const maxManifest = 16 << 20
+const maxManifest = spec.MaxVariablesBytes + 1
 
 // inputName is what errors call standard input.
 const inputName = "input"
