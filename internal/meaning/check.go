@@ -65,6 +65,11 @@ func (r Release) Check(spec *provisionrv1.WorkflowSpec, data tmpl.Run) error {
 	return nil
 }
 
+// CheckDefaults is Check for a run that is given no values.
+func (r Release) CheckDefaults(spec *provisionrv1.WorkflowSpec) error {
+	return r.Check(spec, sample(spec, ""))
+}
+
 // Differences lists what 0.2.0 and 0.3.0 read differently, for the defaults of parameters and for some ordinary values.
 func Differences(spec *provisionrv1.WorkflowSpec) (all []string) {
 	budget := &tmpl.Budget{Operations: maxOperations}

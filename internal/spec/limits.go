@@ -96,8 +96,8 @@ func (d *document) expand(at position, path string, nodes, bytes int) bool {
 	d.left.nodes -= nodes
 	d.left.bytes -= bytes
 	if !d.left.exceeded && (d.left.nodes < 0 || d.left.bytes < 0) {
-		d.complainAt(at, path, "apply fewer objects at a time",
-			"aliases and extends add more than %d values or %d MiB to the manifest", maxAddedNodes, maxAddedBytes>>20)
+		d.complainAt(at, path, "apply fewer objects at a time, or move large content to spec.downloads",
+			"variables, aliases and extends add more than %d values or %d MiB to the manifest", maxAddedNodes, maxAddedBytes>>20)
 		d.left.exceeded = true
 	}
 	return !d.left.stopped()

@@ -80,6 +80,8 @@ func (r *renderer) read(step *provisionrv1.StepRun, key string) (string, error) 
 		return value, nil // 0.2.0 masked a step's own secrets too, and passed the masks on.
 	case sealed && r.vault == nil:
 		remedy = "this field would store it unencrypted, so name the secret instead"
+	case r.run.GetSpec().GetSteps()[step.GetStep()].GetCall() != nil:
+		remedy = "a secret that a call gets back is not passed on, so take it from where that call did"
 	}
 	return "", errs.New(errs.Invalid, "the output of step %s contains a secret, which is masked as %s: %s", step.GetName(), label, remedy)
 }

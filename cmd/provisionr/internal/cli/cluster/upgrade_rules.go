@@ -166,6 +166,9 @@ func (s *stored) checkWorkflow(w *provisionrv1.Workflow, add note) {
 	if s.level == level030 {
 		s.checkMeaning(w, add)
 	}
+	if err := meaning.Old.CheckDefaults(w.GetSpec()); err != nil && s.level < level030 {
+		add("adds-fields", "a run with its defaults stops before the first step: "+err.Error(), "make that edit after the upgrade")
+	}
 	for _, step := range w.GetSpec().GetSteps() {
 		if s.level < level040 && step.GetOnFailure() != "continue" && s.matchesNoPool(step.GetMachines()) {
 			add("no-pool", "step "+step.GetName()+" matches no pool, and fails instead of succeeding without work",

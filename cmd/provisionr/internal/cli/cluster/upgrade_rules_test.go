@@ -51,6 +51,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{6, byRole + pool(""), nil, "no-pool"},
 		{6, byRole + pool("roles: [db]"), nil, ""},
 		{5, list, nil, ""},
+		{5, addsFields, nil, "adds-fields"},
 		{6, list, nil, "meaning-unknown"},
 		{6, list, neverUpgraded, ""},
 	} {
@@ -72,3 +73,8 @@ func TestUpgradeDifferences(t *testing.T) {
 		}
 	}
 }
+
+const addsFields = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: w}, spec: {
+  parameters: [{name: v, default: '"b":2'}],
+  steps: [{name: send, call: {url: "https://example.com", method: POST, body: '{"a":1, {{ .Params.v }}}'}}]}}
+`

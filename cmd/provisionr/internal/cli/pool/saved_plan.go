@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -71,6 +72,9 @@ func savePlan(ctx context.Context, c *session.Client, f planFlags, objects []*pr
 func readPlan(file string) (saved savedPlan, _ error) {
 	data, err := os.ReadFile(file)
 	if err == nil && (json.Unmarshal(data, &saved) != nil || saved.Format != planFormat) {
+		if len(data) == 0 || bytes.Contains(data, []byte(planFormat)) {
+			return savedPlan{}, nil // Its checksum shows that it is damaged.
+		}
 		err = fmt.Errorf("%s is not a saved plan", file)
 	}
 	if err != nil {
