@@ -1,6 +1,6 @@
-// Package implied derives the operating system packages that a desired state needs, so that a manifest need not list them.
+// Package implied derives what a manifest need not say: the packages that a desired state needs, and the labels of file systems.
 //
-// Agents install them, and servers have them baked into images. What a pool says of a package itself has precedence over what is implied.
+// Agents install the packages, and servers have them baked into images. What a pool says of a package itself has precedence over what is implied.
 package implied
 
 import (

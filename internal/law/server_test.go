@@ -14,7 +14,7 @@ import (
 func TestLayers(t *testing.T) {
 	layers := []struct{ name, packages string }{
 		{"foundation", "state feature seal alpn audit boot provider"},
-		{"derivation", "poolview change scaling dnszone reach crossing desired plan why watch fsm/rules reconcile/planner bake/recipe"},
+		{"derivation", "poolview replacement change scaling dnszone reach crossing desired plan why watch fsm/rules reconcile/planner bake/recipe"},
 		{"replication", "fsm consensus ca member cluster"},
 		{"action", "reconcile bake provider/* inquiry session fleet workflow runlog zonekeys notify backup"},
 		{"service", "auth signin api rest console console/* metrics tracing"},
@@ -49,7 +49,7 @@ func TestLayers(t *testing.T) {
 func TestPure(t *testing.T) {
 	pure := []string{
 		"server/poolview", "server/change", "server/reach", "server/crossing", "server/plan", "server/why", "server/watch",
-		"server/reconcile/planner", "server/fsm/rules", "server/feature",
+		"server/reconcile/planner", "server/fsm/rules", "server/feature", "server/replacement",
 	}
 	given := append([]string{"server/state", "server/dnszone", "server/provider", "server/scaling"}, pure...)
 	impure := regexp.MustCompile(`"(os|os/\w+|net/http|syscall|log/slog|(crypto|math)/rand.*|google.golang.org/grpc.*)"|net\.(Dial|Listen|Lookup)|time\.(Now|Since|Until|Sleep)\(|timestamppb\.Now\(`)

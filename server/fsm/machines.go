@@ -34,7 +34,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	case a.MachineCount() >= state.MaxMachines:
 		return a.Full()
 	}
-	slot := a.Slot(slotName(c.GetPool(), c.GetIndex()))
+	slot := a.Slot(state.SlotNamed(c.GetPool(), c.GetIndex()))
 	if slot == nil {
 		return errs.New(errs.Internal, "pool %s has no slot %d", c.GetPool(), c.GetIndex())
 	}

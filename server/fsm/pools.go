@@ -49,7 +49,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, size, least).
 			WithHint("fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast")
 	}
-	if len(slotName(name, max(1, size))) > maxName {
+	if len(state.SlotNamed(name, max(1, size))) > maxName {
 		return errs.New(errs.Invalid, "the name %s is too long for a pool of %d machines", name, size).
 			WithHint("machine names are the pool's and a number, together at most %d characters", maxName)
 	}
@@ -101,8 +101,6 @@ func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 	}
 }
 
-func slotName(pool string, index uint32) string { return fmt.Sprintf("%s-%d", pool, index) }
-
 // fitSlots creates the slots of the pool's members and drops other free slots.
 func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 	name := pool.GetMetadata().GetName()
@@ -111,7 +109,7 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 		return errs.New(errs.Invalid, "pool %s names zone %s, which does not exist", name, clip(a.ZoneName(pool), maxName))
 	}
 	for number := range state.Numbers(pool) {
-		slot := slotName(name, number)
+		slot := state.SlotNamed(name, number)
 		if a.Slot(slot) != nil {
 			continue
 		}

@@ -62,7 +62,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	for number := range state.FinalNumbers(present) {
 		// Members of older versions write the event without names.
 		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
-			leaving = append(leaving, slotName(name, number))
+			leaving = append(leaving, state.SlotNamed(name, number))
 		}
 	}
 	switch n := len(leaving); {

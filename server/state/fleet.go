@@ -86,3 +86,8 @@ func (s *Snapshot) WithSizes(objects []*provisionrv1.Object) []*provisionrv1.Obj
 	}
 	return objects
 }
+
+// Spent reports whether a machine has served its only job.
+func Spent(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	return len(pool.GetSpec().GetJobs().GetDone()) > 0 && m.GetStatus().GetJob().GetState() == JobDone
+}

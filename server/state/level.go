@@ -70,6 +70,8 @@ const (
 	LevelWatched = 7
 	// LevelSubjects stores in an event which resource or workflow it concerns.
 	LevelSubjects = 7
+	// LevelMounts records what each kept disk holds, and refuses changes that would part a file system from its data.
+	LevelMounts = 7
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

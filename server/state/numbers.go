@@ -3,6 +3,7 @@ package state
 import (
 	"iter"
 	"slices"
+	"strconv"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -97,3 +98,6 @@ func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, 
 	}
 	return away, top
 }
+
+// SlotNamed returns the name of a pool's slot.
+func SlotNamed(pool string, index uint32) string { return pool + "-" + strconv.Itoa(int(index)) }

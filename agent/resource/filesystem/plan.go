@@ -1,40 +1,20 @@
 package filesystem
 
 import (
+	"cmp"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/implied"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxLabel is the limit of vfat, which has the shortest labels.
-const maxLabel = 11
-
-// label returns the manifest's label or derives one from the path. A long path is shortened to its end plus a hash.
-func label(want *agentv1.Filesystem) string {
-	if want.Label != "" {
-		return want.Label
-	}
-	l := strings.Map(func(r rune) rune {
-		switch {
-		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '_':
-			return r
-		}
-		return '-'
-	}, strings.Trim(want.Path, "/"))
-	if len(l) <= maxLabel {
-		return l
-	}
-	sum := fnv.New32a()
-	// Writing to a hash never fails.
-	_, _ = io.WriteString(sum, want.Path)
-	return fmt.Sprintf("%s-%04x", strings.TrimLeft(l[len(l)-(maxLabel-5):], "-"), sum.Sum32()&0xffff)
-}
+// label returns the manifest's label or derives one from the path.
+func label(want *agentv1.Filesystem) string { return cmp.Or(want.Label, implied.Label(want.Path)) }
 
 // labelFor returns the label as stored on disk, which for vfat is in upper case.
 func labelFor(want *agentv1.Filesystem) string {

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -2347,7 +2347,14 @@ type DiskHome struct {
 	// As in LaunchRequest.disk_set.
 	Set uint32 `protobuf:"varint,3,opt,name=set,proto3" json:"set,omitempty"`
 	// True if the data was given up, so that the slot may start empty at another provider.
-	Released      bool `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`
+	// The disks of the set. Records from before level 7 have none.
+	Disks []*Mount `protobuf:"bytes,5,rep,name=disks,proto3" json:"disks,omitempty"`
+	// The last machine that had them, and the UID of its pool.
+	Machine *v1.MachineSpec `protobuf:"bytes,6,opt,name=machine,proto3" json:"machine,omitempty"`
+	PoolUid string          `protobuf:"bytes,7,opt,name=pool_uid,json=poolUid,proto3" json:"pool_uid,omitempty"`
+	// The latest set that a machine was launched with to take over from another set.
+	Begun         *BegunSet `protobuf:"bytes,8,opt,name=begun,proto3" json:"begun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2410,6 +2417,160 @@ func (x *DiskHome) GetReleased() bool {
 	return false
 }
 
+func (x *DiskHome) GetDisks() []*Mount {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *DiskHome) GetMachine() *v1.MachineSpec {
+	if x != nil {
+		return x.Machine
+	}
+	return nil
+}
+
+func (x *DiskHome) GetPoolUid() string {
+	if x != nil {
+		return x.PoolUid
+	}
+	return ""
+}
+
+func (x *DiskHome) GetBegun() *BegunSet {
+	if x != nil {
+		return x.Begun
+	}
+	return nil
+}
+
+// Mount says what a kept disk holds.
+type Mount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its position in hardware.disks, from 1.
+	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Its mount point, if the pool lists one.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// True once the slot has served without it, so that its data is outdated.
+	Left          bool `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mount) Reset() {
+	*x = Mount{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mount) ProtoMessage() {}
+
+func (x *Mount) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mount.ProtoReflect.Descriptor instead.
+func (*Mount) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Mount) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Mount) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Mount) GetLeft() bool {
+	if x != nil {
+		return x.Left
+	}
+	return false
+}
+
+// BegunSet says what a new set of kept disks was made for.
+type BegunSet struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Set   uint32                 `protobuf:"varint,1,opt,name=set,proto3" json:"set,omitempty"`
+	// The file systems that are copied to it, if any.
+	Copied        []string `protobuf:"bytes,2,rep,name=copied,proto3" json:"copied,omitempty"`
+	Disks         []*Mount `protobuf:"bytes,3,rep,name=disks,proto3" json:"disks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BegunSet) Reset() {
+	*x = BegunSet{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BegunSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BegunSet) ProtoMessage() {}
+
+func (x *BegunSet) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BegunSet.ProtoReflect.Descriptor instead.
+func (*BegunSet) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *BegunSet) GetSet() uint32 {
+	if x != nil {
+		return x.Set
+	}
+	return 0
+}
+
+func (x *BegunSet) GetCopied() []string {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
+func (x *BegunSet) GetDisks() []*Mount {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
 // RecordNotice records a provider's notice for a machine, or clears it if notice is unset.
 type RecordNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2421,7 +2582,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2594,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[22]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2607,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -2476,7 +2637,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2649,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2662,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -2538,7 +2699,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2711,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2724,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -2598,7 +2759,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2771,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2784,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -2654,7 +2815,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +2827,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +2840,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -2715,7 +2876,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2888,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2901,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -2776,7 +2937,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2949,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2962,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EndTurn) GetId() string {
@@ -2852,7 +3013,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +3025,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3038,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -2976,7 +3137,7 @@ type ReplaceMachine struct {
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3149,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3162,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -3035,7 +3196,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3208,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3221,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -3108,7 +3269,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3281,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3294,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -3154,7 +3315,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3327,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3340,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -3204,7 +3365,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3377,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3390,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -3277,7 +3438,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3450,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3463,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -3327,7 +3488,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3500,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3513,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -3397,7 +3558,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3570,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3583,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -3467,7 +3628,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3640,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3653,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -3545,7 +3706,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3718,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3731,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -3649,7 +3810,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3661,7 +3822,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3674,7 +3835,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -3710,7 +3871,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3883,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3896,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -3770,7 +3931,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3943,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3956,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -3846,7 +4007,7 @@ type SetPhase struct {
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3858,7 +4019,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3871,7 +4032,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetPhase) GetId() string {
@@ -4015,7 +4176,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4188,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4201,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -4084,7 +4245,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4096,7 +4257,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4109,7 +4270,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BindKey) GetId() string {
@@ -4150,7 +4311,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4323,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4336,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Quarantine) GetId() string {
@@ -4202,7 +4363,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4375,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4388,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -4261,7 +4422,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4434,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4447,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -4340,7 +4501,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4513,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4526,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -4396,7 +4557,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4408,7 +4569,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4421,7 +4582,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Authority) GetId() string {
@@ -4475,7 +4636,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4648,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4661,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -4528,7 +4689,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4701,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4714,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -4604,7 +4765,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4777,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4790,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -4663,7 +4824,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4836,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4849,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -4709,7 +4870,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4721,7 +4882,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4734,7 +4895,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -4757,7 +4918,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +4930,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +4943,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -4820,7 +4981,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4832,7 +4993,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5006,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -4889,7 +5050,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4901,7 +5062,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4914,7 +5075,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *JoinToken) GetId() string {
@@ -4954,7 +5115,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5127,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5140,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -5000,7 +5161,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5173,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5186,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -5058,7 +5219,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5070,7 +5231,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5083,7 +5244,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -5107,7 +5268,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5280,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5293,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Revocation) GetId() string {
@@ -5165,7 +5326,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5338,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5351,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -5211,7 +5372,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5223,7 +5384,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5236,7 +5397,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -5263,7 +5424,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5436,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5449,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -5334,7 +5495,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5507,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5520,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Bake) GetId() string {
@@ -5479,7 +5640,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5652,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5665,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -5532,7 +5693,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5544,7 +5705,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5557,7 +5718,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BootStage) GetId() string {
@@ -5598,7 +5759,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5771,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5784,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -5828,7 +5989,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5840,7 +6001,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5853,7 +6014,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -5886,7 +6047,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +6059,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +6072,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -6146,12 +6307,24 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\">\n" +
 	"\fReleaseDisks\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
-	"\bprovider\x18\x02 \x01(\tR\bprovider\"h\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\"\xa6\x02\n" +
 	"\bDiskHome\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
 	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x10\n" +
 	"\x03set\x18\x03 \x01(\rR\x03set\x12\x1a\n" +
-	"\breleased\x18\x04 \x01(\bR\breleased\"M\n" +
+	"\breleased\x18\x04 \x01(\bR\breleased\x12-\n" +
+	"\x05disks\x18\x05 \x03(\v2\x11.raftlog.v1.MountB\x04\xb0\xed\x18\aR\x05disks\x12:\n" +
+	"\amachine\x18\x06 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\aR\amachine\x12\x1f\n" +
+	"\bpool_uid\x18\a \x01(\tB\x04\xb0\xed\x18\aR\apoolUid\x120\n" +
+	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\"G\n" +
+	"\x05Mount\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
+	"\x04left\x18\x03 \x01(\bR\x04left\"]\n" +
+	"\bBegunSet\x12\x10\n" +
+	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
+	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
+	"\x05disks\x18\x03 \x03(\v2\x11.raftlog.v1.MountR\x05disks\"M\n" +
 	"\fRecordNotice\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x06notice\x18\x02 \x01(\v2\x15.provisionr.v1.NoticeR\x06notice\"Q\n" +
@@ -6463,7 +6636,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -6488,95 +6661,98 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*AbortCopy)(nil),                 // 20: raftlog.v1.AbortCopy
 	(*ReleaseDisks)(nil),              // 21: raftlog.v1.ReleaseDisks
 	(*DiskHome)(nil),                  // 22: raftlog.v1.DiskHome
-	(*RecordNotice)(nil),              // 23: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 24: raftlog.v1.RecordRestart
-	(*RecordGrowth)(nil),              // 25: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 26: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 27: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 28: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 29: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 30: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 31: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 32: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 33: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 34: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 35: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 36: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 37: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 38: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 39: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 40: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 41: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 42: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 43: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 44: raftlog.v1.SetPhase
-	(*RecordProven)(nil),              // 45: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 46: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 47: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 48: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 49: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 50: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 51: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 52: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 53: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 54: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 55: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 56: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 57: raftlog.v1.PutSecret
-	(*BeginReboot)(nil),               // 58: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 59: raftlog.v1.JoinToken
-	(*PutJoinToken)(nil),              // 60: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 61: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 62: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 63: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 64: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 65: raftlog.v1.BeginIncarnation
-	(*ForgetMachine)(nil),             // 66: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 67: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 68: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 69: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 70: raftlog.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),            // 71: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 72: raftlog.v1.AppliedRequest
-	nil,                               // 73: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 74: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 75: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 76: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 77: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 78: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 79: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 80: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 81: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 82: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 83: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 84: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 85: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 86: provisionr.v1.Undo
-	(*v1.Notice)(nil),                 // 87: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 88: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 89: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 90: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 91: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 92: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 93: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 94: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 95: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 96: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 97: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 98: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 99: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 100: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 101: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 102: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 103: provisionr.v1.ZoneKey
-	(*v1.Origin)(nil),                 // 104: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 105: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 106: google.protobuf.FieldOptions
+	(*Mount)(nil),                     // 23: raftlog.v1.Mount
+	(*BegunSet)(nil),                  // 24: raftlog.v1.BegunSet
+	(*RecordNotice)(nil),              // 25: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 26: raftlog.v1.RecordRestart
+	(*RecordGrowth)(nil),              // 27: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 28: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 29: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 30: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 31: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 32: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 33: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 34: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 35: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 36: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 37: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 38: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 39: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 40: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 41: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 42: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 43: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 44: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 45: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 46: raftlog.v1.SetPhase
+	(*RecordProven)(nil),              // 47: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 48: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 49: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 50: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 51: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 52: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 53: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 54: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 55: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 56: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 57: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 58: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 59: raftlog.v1.PutSecret
+	(*BeginReboot)(nil),               // 60: raftlog.v1.BeginReboot
+	(*JoinToken)(nil),                 // 61: raftlog.v1.JoinToken
+	(*PutJoinToken)(nil),              // 62: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 63: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 64: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 65: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 66: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 67: raftlog.v1.BeginIncarnation
+	(*ForgetMachine)(nil),             // 68: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 69: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 70: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 71: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 72: raftlog.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),            // 73: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 74: raftlog.v1.AppliedRequest
+	nil,                               // 75: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 76: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 77: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 78: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 79: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 80: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 81: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 82: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 83: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 84: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 85: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 86: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 87: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 88: provisionr.v1.Undo
+	(*v1.MachineSpec)(nil),            // 89: provisionr.v1.MachineSpec
+	(*v1.Notice)(nil),                 // 90: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 91: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 92: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 93: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 94: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 95: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 96: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 97: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 98: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 99: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 100: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 101: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 102: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 103: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 104: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 105: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 106: provisionr.v1.ZoneKey
+	(*v1.Origin)(nil),                 // 107: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 108: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 109: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	76,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	77,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	78,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	79,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -6585,140 +6761,144 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	16,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	17,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	18,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	43,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	44,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	46,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	47,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	48,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	49,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	50,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	52,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	54,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	60,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	61,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	62,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	65,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	66,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	69,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	45,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	46,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	48,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	49,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	50,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	51,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	52,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	54,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	56,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	62,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	63,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	64,  // 22: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	67,  // 23: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	68,  // 24: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	71,  // 25: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	19,  // 26: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	23,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	26,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	57,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	58,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	55,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	56,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	25,  // 27: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	28,  // 28: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	59,  // 29: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	60,  // 30: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	57,  // 31: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	58,  // 32: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
 	11,  // 33: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	27,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	28,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	29,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	30,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	24,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	31,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	33,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	29,  // 34: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	30,  // 35: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	31,  // 36: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	32,  // 37: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	26,  // 38: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	33,  // 39: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	35,  // 40: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
 	10,  // 41: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	64,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	66,  // 42: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
 	6,   // 43: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	37,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	40,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	41,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	42,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	39,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	34,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	35,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	36,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	39,  // 44: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	42,  // 45: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	43,  // 46: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	44,  // 47: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	41,  // 48: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	36,  // 49: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	37,  // 50: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	38,  // 51: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
 	12,  // 52: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
 	14,  // 53: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	32,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	38,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	45,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	34,  // 54: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	40,  // 55: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	47,  // 56: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
 	13,  // 57: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	25,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	27,  // 58: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
 	20,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
 	21,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	68,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	70,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
 	5,   // 62: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
 	4,   // 63: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	78,  // 64: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	79,  // 65: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	80,  // 66: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	81,  // 67: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	82,  // 68: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	83,  // 69: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	84,  // 70: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	85,  // 71: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	82,  // 72: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	86,  // 73: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	73,  // 74: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	87,  // 75: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	76,  // 76: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	76,  // 77: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	88,  // 78: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	89,  // 79: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	76,  // 80: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	74,  // 81: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	90,  // 82: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	91,  // 83: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	92,  // 84: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	76,  // 85: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	76,  // 86: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	93,  // 87: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	94,  // 88: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	95,  // 89: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	96,  // 90: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	97,  // 91: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	76,  // 92: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	98,  // 93: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	98,  // 94: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	76,  // 95: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	99,  // 96: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	76,  // 97: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	88,  // 98: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	88,  // 99: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	100, // 100: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	101, // 101: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	95,  // 102: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	102, // 103: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	76,  // 104: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	95,  // 105: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	76,  // 106: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	51,  // 107: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	75,  // 108: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	53,  // 109: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	92,  // 110: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	103, // 111: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	103, // 112: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	92,  // 113: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	76,  // 114: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	76,  // 115: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	59,  // 116: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	76,  // 117: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	63,  // 118: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 119: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	76,  // 120: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	76,  // 121: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	97,  // 122: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	67,  // 123: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	71,  // 124: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	81,  // 125: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	82,  // 126: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	101, // 127: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	51,  // 128: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	53,  // 129: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	59,  // 130: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	72,  // 131: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	63,  // 132: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	22,  // 133: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	67,  // 134: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	79,  // 135: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	79,  // 136: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	104, // 137: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	105, // 138: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	106, // 139: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	139, // [139:140] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	80,  // 64: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	81,  // 65: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	82,  // 66: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	83,  // 67: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	84,  // 68: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	85,  // 69: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	86,  // 70: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	87,  // 71: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	84,  // 72: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	88,  // 73: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	75,  // 74: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	23,  // 75: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	89,  // 76: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	24,  // 77: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	23,  // 78: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	90,  // 79: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	78,  // 80: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	78,  // 81: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	91,  // 82: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	92,  // 83: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	78,  // 84: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	76,  // 85: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	93,  // 86: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	94,  // 87: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	95,  // 88: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	78,  // 89: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	78,  // 90: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	96,  // 91: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	97,  // 92: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	98,  // 93: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	99,  // 94: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	100, // 95: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	78,  // 96: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	101, // 97: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	101, // 98: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	78,  // 99: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	102, // 100: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	78,  // 101: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	91,  // 102: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	91,  // 103: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	103, // 104: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	104, // 105: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	98,  // 106: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	105, // 107: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	78,  // 108: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	98,  // 109: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	78,  // 110: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	53,  // 111: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	77,  // 112: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	55,  // 113: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	95,  // 114: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	106, // 115: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	106, // 116: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	95,  // 117: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	78,  // 118: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	78,  // 119: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	61,  // 120: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	78,  // 121: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	65,  // 122: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 123: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	78,  // 124: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	78,  // 125: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	100, // 126: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	69,  // 127: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	73,  // 128: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	83,  // 129: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	84,  // 130: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	104, // 131: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	53,  // 132: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	55,  // 133: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	61,  // 134: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	74,  // 135: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	65,  // 136: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	22,  // 137: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	69,  // 138: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	81,  // 139: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	81,  // 140: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	107, // 141: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	108, // 142: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	109, // 143: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	144, // [144:144] is the sub-list for method output_type
+	144, // [144:144] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	143, // [143:144] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -6786,9 +6966,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_ReleaseDisks)(nil),
 		(*Command_RecordBake)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[69].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[71].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -6808,7 +6988,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   75,
+			NumMessages:   77,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -31,14 +31,9 @@ func TakesJobs(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 		(state.Served(m) || s.GetAgent().GetConverged() || s.GetJob() != nil)
 }
 
-// spent reports whether a machine has served its only job.
-func spent(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	return len(pool.GetSpec().GetJobs().GetDone()) > 0 && m.GetStatus().GetJob().GetState() == state.JobDone
-}
-
 // mayRunJob reports whether a machine could be running a job.
 func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	return TakesJobs(pool, m) && !spent(pool, m)
+	return TakesJobs(pool, m) && !state.Spent(pool, m)
 }
 
 // planSurvey plans to ask a pool's machines about their jobs, or to clear records that no longer apply.

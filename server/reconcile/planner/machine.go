@@ -53,7 +53,7 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 		}
 		p.removeMachine(b, m, fmt.Sprintf("the pool was scaled to %d", b.pool.GetSpec().GetSize()), false)
 		return
-	case spent(b.pool, m):
+	case state.Spent(b.pool, m):
 		// It serves nobody any more, so it needs no turn.
 		p.removeMachine(b, m, "replaced: it has served its job", false)
 		return

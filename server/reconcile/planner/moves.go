@@ -34,7 +34,7 @@ type relocation struct {
 // checkMoves sets s.moves, and then s.outdated if the holder is in a state to wait for an heir.
 func (p *planner) checkMoves(b *budget, s *slot) {
 	m := s.holder
-	if m.GetSpec().GetPoolGeneration() != state.Wanted(b.pool, m) && !spent(b.pool, m) {
+	if m.GetSpec().GetPoolGeneration() != state.Wanted(b.pool, m) && !state.Spent(b.pool, m) {
 		if pool := b.poolFor(p, m); p.Snapshot.Misplaced(pool, m) != "" {
 			s.surge = state.MoveSurge(pool, m)
 		}

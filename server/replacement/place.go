@@ -1,0 +1,76 @@
+package replacement
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// nextSpec returns the machine that the pool wants in the slot.
+func (d *decision) nextSpec() *provisionrv1.MachineSpec {
+	provider := d.nextProvider()
+	pool := state.At(d.Pool, provider)
+	return &provisionrv1.MachineSpec{
+		Pool: pool.GetMetadata().GetName(), Slot: d.name, Index: d.Index, Provider: provider,
+		Network: d.s.NetworkOf(pool).GetMetadata().GetName(), Zone: d.s.ZoneName(pool), Fqdn: d.row.GetFqdn(),
+		PoolGeneration: pool.GetMetadata().GetGeneration(), Os: pool.GetSpec().GetOs(), Hardware: pool.GetSpec().GetHardware(),
+		Image: pool.GetSpec().GetImage(), Placement: pool.GetSpec().GetPlacement(), Spot: pool.GetSpec().GetSpot(),
+	}
+}
+
+// nextProvider returns one that the pool names. With a fallback, that of the holder comes before the first, because a replacement
+// elsewhere is a move.
+func (d *decision) nextProvider() string {
+	if state.FallsBack(d.Pool) {
+		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
+		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider()} {
+			if state.Names(d.Pool, provider) {
+				return provider
+			}
+		}
+	}
+	return state.ProviderFor(d.Pool, d.Index)
+}
+
+// TiedTo returns the provider at which a slot's kept disks hold it, or "" if it has none at one that the pool names.
+func TiedTo(s *state.Snapshot, pool *provisionrv1.Pool, slot string) string {
+	if at := s.Slot(slot).GetDisksWith().GetProvider(); state.Names(pool, at) {
+		return at
+	}
+	if home := s.DiskHome(slot); !home.GetReleased() && state.Names(pool, home.GetProvider()) {
+		return home.GetProvider()
+	}
+	return ""
+}
+
+// via returns the last machine that had the slot's data, if one like it must come first: To would start with empty disks.
+func (d *decision) via() *provisionrv1.MachineSpec {
+	last := d.row.GetDisksWith()
+	switch {
+	case state.Served(d.Old):
+		last = d.Old.GetSpec()
+	case d.row == nil:
+		last = LastMachine(d.s, d.Pool, d.name)
+	}
+	if !Copies(d.s, last, d.To) || d.s.Provider(last.GetProvider()) == nil {
+		return nil
+	}
+	if last.GetNetwork() != "" && d.s.Network(last.GetNetwork()) == nil {
+		return nil
+	}
+	return last
+}
+
+// LastMachine returns the machine with which a slot that was scaled away left its data, or nil. That of a deleted pool does not count:
+// nobody has asked for a machine like it.
+func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provisionrv1.MachineSpec {
+	home := s.DiskHome(slot)
+	if home.GetMachine() == nil || home.GetReleased() || home.GetPoolUid() != pool.GetMetadata().GetUid() {
+		return nil
+	}
+	last := proto.CloneOf(home.GetMachine())
+	last.Zone = s.ZoneName(pool)
+	last.Fqdn = slot + "." + s.Zone(last.Zone).GetSpec().GetDomain()
+	return last
+}
