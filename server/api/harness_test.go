@@ -277,7 +277,9 @@ func (c *cluster) launched(pool string, index uint32) string {
 	c.t.Helper()
 	id := c.store.Read().Slot(fmt.Sprintf("%s-%d", pool, index)).GetHolder()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
-		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: 1},
+		Launch: &provisionrv1.LaunchRequest{
+			MachineId: id, Attempt: 1, KeptDisks: state.KeptDisks(c.store.Read().Machine(id).GetSpec().GetHardware()),
+		},
 	}}})
 	c.ok(err)
 	return id

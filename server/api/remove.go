@@ -3,11 +3,12 @@ package api
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -27,7 +28,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	out := &provisionrv1.RemoveMachineResponse{Size: size, Losses: []string{
-		fmt.Sprintf("machine %s is deleted, with %s", slot, plan.DisksOf(m)),
+		fmt.Sprintf("machine %s is deleted, with %s", slot, replacement.Of(s.State.Read(), m, time.Now()).Loss()),
 		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
 	if req.DryRun {

@@ -2,12 +2,11 @@ package api
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 // ReplaceMachine records a request to replace a machine. The leader carries it out in the machine's turn.
@@ -27,6 +26,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	case !req.Cancel && asked != "":
 		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
 	}
+	effect := why.Replacing(s.State.Read(), m)
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{
 		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason},
 	}})
@@ -35,7 +35,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	}
 	message := slot + " stays"
 	if !req.Cancel {
-		message = fmt.Sprintf("%s will be replaced in its turn, losing %s", slot, plan.DisksOf(m))
+		message = effect
 		if warning := findings.ReplaceWarning(m); warning != "" {
 			message += "; " + warning
 		}

@@ -11,6 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // twoClouds has the providers east and west, each with a network that is routed to the other's and to the local one.
@@ -30,8 +31,18 @@ func twoClouds(t *testing.T) (c *cluster, east, west *fakeCloud) {
 // withMachines commits a pool db of two machines.
 func (c *cluster) withMachines(fields string) {
 	c.commit(c.poolWith("db", fields))
-	c.running("db", 1)
-	c.running("db", 2)
+	c.serving(1)
+	c.serving(2)
+}
+
+// serving gives a slot of db a machine that has proven the first generation.
+func (c *cluster) serving(index uint32) {
+	c.running("db", index)
+	converging := provisionrv1.Phase_PHASE_CONVERGING
+	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+		Id: c.store.Read().Slot(state.SlotNamed("db", index)).GetHolder(), From: []provisionrv1.Phase{converging}, To: converging, ProvenGeneration: 1,
+	}}})
+	c.ok(err)
 }
 
 func TestEachProviderIsAskedForItsPart(t *testing.T) {
@@ -68,7 +79,7 @@ func TestPlanOfAMove(t *testing.T) {
 	got := c.changes(c.poolWith("db", "provider: west, "+rest))[0]
 	sameLines(t, "moves", slices.DeleteFunc(got.Moves, func(line string) bool { return strings.Contains(line, " reach") }),
 		"db-1, db-2: from provider east to provider west",
-		"names stay, and addresses change; the slots go by number",
+		"names stay, and addresses change; the slots go by number, in 2 waves",
 		"each replacement starts before the old machine goes, with at most 1 extra machine",
 		"in a slot's turn, its services stop on the old machine before they start on the new one",
 		"the data in /data is copied while the services run, and the rest in the turn",
@@ -101,6 +112,17 @@ func TestPlanWarnsOfAMoveOntoASmallerDisk(t *testing.T) {
 		"if the data does not fit, the copy fails and the old machine stays; set sizeGib to 10 to be sure")
 	sameLines(t, "as large", warnings(disk("10")+"provider: west"))
 	sameLines(t, "not copied", warnings(disk("5")+"provider: west, rollout: {moveData: drain}"))
+}
+
+func TestPlanSaysWhatBecomesOfADisksSize(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	disk := func(gib string) string {
+		return "provider: east, hardware: {disks: [{sizeGib: " + gib + ", keep: true}]}"
+	}
+	c.withMachines(disk("10"))
+	sameLines(t, "larger", c.changes(c.poolWith("db", disk("20")))[0].Outlook, "disk 1 grows in place to 20 GiB on db-1, db-2, and cannot shrink again")
+	sameLines(t, "smaller", containing(c.changes(c.poolWith("db", disk("5")))[0].Warnings, "GiB"),
+		"disk 1 stays larger than 5 GiB on db-1, db-2: a kept disk never shrinks")
 }
 
 func TestPlanOfTheWayBackDuringAMove(t *testing.T) {
@@ -196,4 +218,18 @@ func TestImageIsAdoptedAtEachProvider(t *testing.T) {
 		got = append(got, pin.GetSelector().GetProvider()+" "+pin.GetId())
 	}
 	sameLines(t, "pins", got, "east ami-east", "west ami-west")
+}
+
+func TestPlanNamesDataThatDoesNotFollow(t *testing.T) {
+	c, _, _ := twoClouds(t)
+	const mounts = ", filesystems: [{path: /data, disk: 1}, {path: /wal, disk: 2}]"
+	c.withMachines("provider: east, hardware: {disks: [{sizeGib: 1, keep: true}, {sizeGib: 1}]}" + mounts)
+	losses := func(fields string) []string {
+		return containing(c.changes(c.poolWith("db", fields+mounts))[0].Losses, "/")
+	}
+	sameLines(t, "without keep", losses("provider: east, hardware: {disks: [{sizeGib: 1}, {sizeGib: 1}]}"),
+		"the next machine of db-1, db-2 starts without the data on kept disk 1 (/data): that is not copied, and stays at east")
+	sameLines(t, "kept only at the new provider",
+		containing(losses("provider: west, hardware: {disks: [{sizeGib: 1, keep: true}, {sizeGib: 1, keep: true}]}"), "db-"),
+		"what is in /wal on db-1, db-2 does not move: the new kept disk starts empty")
 }

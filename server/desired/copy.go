@@ -3,6 +3,7 @@ package desired
 import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -13,11 +14,11 @@ func (v *view) copy(m *provisionrv1.Machine) *agentv1.Copy {
 		return nil
 	}
 	holder, heir := v.s.Machine(slot.GetHolder()), v.s.Machine(slot.GetHeir())
-	if !v.s.Copies(holder.GetSpec(), heir.GetSpec()) {
+	r := replacement.By(v.s, heir)
+	if !r.Copies {
 		return nil
 	}
-	c, peer := &agentv1.Copy{Final: state.FinalPass(holder)}, heir
-	c.Paths, _ = state.CopiedPaths(holder.GetSpec().GetHardware(), v.s.PoolOf(heir).GetSpec())
+	c, peer := &agentv1.Copy{Final: state.FinalPass(holder), Paths: r.CopiedPaths()}, heir
 	if id == slot.GetHeir() {
 		c.Receives, c.From, peer = true, holder.GetStatus().GetAddress(), holder
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -34,13 +35,13 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	return nil
 }
 
-// abandonData deletes a machine that [state.Snapshot.Recovers], and its heir, so that nothing is copied from it any more.
+// abandonData deletes a machine that recovers its slot's data, and its heir, so that nothing is copied from it any more.
 func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil {
 		return err
 	}
 	slot, next := a.Slot(m.GetSpec().GetSlot()), "empty disks"
-	if before := a.MovedFrom(m); before != nil {
+	if before := replacement.MovedFrom(&a.Snapshot, m); before != nil {
 		next = "the disks that it had at " + state.PlaceOf(before).String()
 	}
 	if slot.GetHeir() != "" {
@@ -52,26 +53,47 @@ func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 	return a.deleteMachine(slot.GetHolder())
 }
 
-// recordDisks notes that a machine's kept disks, if it has any, hold its slot's current data.
+// claimDisks refuses a launch with a set of kept disks that would not hold the slot's data, and records a set that it begins.
+func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
+	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
+	r := replacement.By(&a.Snapshot, m)
+	switch {
+	case set == r.Set && r.Block != nil && r.Block.Obstacle == replacement.InUse:
+		return errs.New(errs.Conflict, "machine %s cannot have the disks of %s: machine %s has them, which is %s",
+			id, slot, r.Block.User.GetMetadata().GetName(), state.PhaseName(r.Block.User.GetStatus().GetPhase()))
+	case set != r.Set, r.Block.StopsLaunch():
+		return errs.New(errs.Conflict, "the disks of machine %s would not hold the data of %s", id, slot)
+	}
+	if home := replacement.Data(&a.Snapshot, slot); home != nil && r.Begun != nil && a.FeatureLevel() >= state.LevelMounts {
+		home = state.ShallowCopy(home)
+		home.Begun = r.Begun
+		a.Put(home)
+	}
+	return nil
+}
+
+// recordDisks notes that a machine, which may be nil, has its slot's current data.
 func (a *applier) recordDisks(m *provisionrv1.Machine) {
-	home := state.DisksOf(m)
-	if home == nil || a.FeatureLevel() < state.LevelMoves {
+	was, home := a.DiskHome(m.GetSpec().GetSlot()), replacement.DataWith(&a.Snapshot, m)
+	if home == was || a.FeatureLevel() < state.LevelMoves {
 		return
 	}
-	if home.Released = m.GetStatus().GetLost(); !proto.Equal(home, a.DiskHome(home.GetSlot())) {
+	if home.Released = home.Released || m.GetStatus().GetLost(); !proto.Equal(home, was) {
 		a.Put(home)
 	}
 }
 
-// releaseDisks lets a slot start empty elsewhere if its data is at a provider. The record of a slot that has moved stays while there is
-// room, because the disks of its earlier sets may still exist.
+// releaseDisks lets a slot start empty elsewhere if its data is at a provider. The record stays while there is room, because the
+// disks may still exist.
 func (a *applier) releaseDisks(slot, provider string) {
 	switch home := a.DiskHome(slot); {
 	case home == nil, home.GetProvider() != provider:
-	case home.GetSet() == 0, a.DiskHomesFull():
+	case home.GetSet() == 0 && a.FeatureLevel() < state.LevelMounts, a.DiskHomesFull():
 		a.Delete(home)
 	default:
-		a.Put(&raftlogv1.DiskHome{Slot: slot, Provider: provider, Set: home.GetSet(), Released: true})
+		home = state.ShallowCopy(home)
+		home.Released, home.Machine = true, nil
+		a.Put(home)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm/rules"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -65,10 +66,13 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 // promoteHeir makes the heir of a slot its holder.
 func (a *applier) promoteHeir(slot *provisionrv1.Slot, heir *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), heir.GetMetadata().GetName()
-	if a.FeatureLevel() >= state.LevelMoves && a.Copies(a.Machine(slot.GetHolder()).GetSpec(), heir.GetSpec()) {
+	if a.FeatureLevel() >= state.LevelMoves && replacement.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), heir.GetSpec()) {
 		// The data is there from now on, also if the pool changes its mind before the heir is ready.
 		slot = proto.CloneOf(slot)
 		slot.DisksWith = heir.GetSpec()
+	}
+	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && a.FeatureLevel() >= state.LevelMounts {
+		a.recordDisks(holder) // The heir may keep none.
 	}
 	a.assignSlot(slot, id, "")
 	heir.Status.Standby = nil

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -225,7 +226,8 @@ func TestCloudFieldsAreCopied(t *testing.T) {
 	w.must(put(p))
 	w.must(create("m-1", "web", 1, 1))
 	m, made := w.store.Read().Machine("m-1"), w.store.Read().Pool("web")
-	if why := state.New().Read().Outdated(made, m); why != "" || m.GetSpec().GetImage().GetName() != "debian-12-*" || m.GetSpec().GetSpot() == nil {
+	why := replacement.Decide(state.New().Read(), replacement.Slot{Pool: &provisionrv1.Pool{Spec: made.GetSpec()}, Old: m}).Why
+	if why != "" || m.GetSpec().GetImage().GetName() != "debian-12-*" || m.GetSpec().GetSpot() == nil {
 		t.Errorf("%s: %v", why, m.GetSpec())
 	}
 }

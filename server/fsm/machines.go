@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm/rules"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -51,7 +52,11 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 		release = c.GetPoolGeneration()
 	}
 	pool = a.PoolAt(pool, c.GetPoolGeneration())
-	spec := a.machineSpec(pool, slot)
+	next := replacement.Decide(&a.Snapshot, replacement.Slot{Pool: pool, Index: c.GetIndex()})
+	spec := next.To
+	if next.Via != nil && !c.GetHeir() {
+		spec = next.Via
+	}
 	network := a.Network(spec.GetNetwork())
 	m := &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{
@@ -69,7 +74,8 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	}
 	message := fmt.Sprintf("%s is machine %s", m.GetSpec().GetSlot(), c.GetId())
 	if c.GetHeir() {
-		if a.FeatureLevel() >= state.LevelMoves && state.StandsBy(pool, a.Machine(slot.GetHolder()), m) {
+		both := replacement.Slot{Pool: pool, Index: c.GetIndex(), Old: a.Machine(slot.GetHolder()), New: m}
+		if a.FeatureLevel() >= state.LevelMoves && replacement.Decide(&a.Snapshot, both).Order == replacement.StopThenRename {
 			m.Status.Standby = a.now
 		}
 		a.assignSlot(slot, slot.GetHolder(), c.GetId())
@@ -125,12 +131,8 @@ func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 			launch.GetMachineId(), m.GetStatus().GetAttempt(), launch.GetAttempt())
 	}
 	if len(launch.GetKeptDisks()) > 0 {
-		if launch.GetDiskSet() != a.DiskSet(m) || a.DataElsewhere(m) != "" {
-			return errs.New(errs.Conflict, "the disks of machine %s would not hold the data of %s", launch.GetMachineId(), m.GetSpec().GetSlot())
-		}
-		if other := a.DiskHolder(m); other != nil {
-			return errs.New(errs.Conflict, "machine %s cannot have the disks of %s: machine %s has them, which is %s", launch.GetMachineId(),
-				m.GetSpec().GetSlot(), other.GetMetadata().GetName(), state.PhaseName(other.GetStatus().GetPhase()))
+		if err := a.claimDisks(m, launch.GetDiskSet()); err != nil {
+			return err
 		}
 	}
 	s := m.Status

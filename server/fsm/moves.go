@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -21,30 +22,14 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	}
 }
 
-// machineSpec returns what a slot's next machine is made of. pool is at the machine's generation.
-func (a *applier) machineSpec(pool *provisionrv1.Pool, slot *provisionrv1.Slot) *provisionrv1.MachineSpec {
-	provider := a.ProviderOfNext(pool, slot)
-	pool = state.At(pool, provider)
-	spec := &provisionrv1.MachineSpec{
-		Pool: slot.GetPool(), Slot: slot.GetMetadata().GetName(), Index: slot.GetIndex(), Provider: provider,
-		Network: a.networkName(pool), Zone: a.ZoneName(pool), Fqdn: slot.GetFqdn(),
-		PoolGeneration: pool.GetMetadata().GetGeneration(), Os: pool.GetSpec().GetOs(), Hardware: pool.GetSpec().GetHardware(),
-		Image: pool.GetSpec().GetImage(), Placement: pool.GetSpec().GetPlacement(), Spot: pool.GetSpec().GetSpot(),
-	}
-	// At another provider it would start with empty disks.
-	last := slot.GetDisksWith()
-	exists := a.Provider(last.GetProvider()) != nil && (last.GetNetwork() == "" || a.Network(last.GetNetwork()) != nil)
-	if slot.GetHolder() == "" && a.Copies(last, spec) && exists {
-		return last
-	}
-	return spec
-}
-
 // checkHandOver refuses a hand-over that would leave data behind, or that needs a turn for which the budget has no room.
 func (a *applier) checkHandOver(holder, heir *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
-	if a.Copies(holder.GetSpec(), heir.GetSpec()) && (state.FinalPass(holder) == 0 || !state.CopyProgress(holder, heir).GetDone()) {
+	if replacement.Copies(&a.Snapshot, holder.GetSpec(), heir.GetSpec()) && (state.FinalPass(holder) == 0 || !state.CopyProgress(holder, heir).GetDone()) {
 		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", heir.GetMetadata().GetName(), slot)
+	}
+	if block := replacement.By(&a.Snapshot, heir).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
+		return errs.New(errs.Conflict, "machine %s cannot take over: %s", heir.GetMetadata().GetName(), block.Why)
 	}
 	if !inTurn || holder.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
 		return nil
@@ -68,7 +53,7 @@ func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Ma
 	if state.Served(holder) && !holder.GetStatus().GetLost() {
 		slot.DisksWith = holder.GetSpec()
 	}
-	if heir := a.Machine(slot.GetHeir()); a.Copies(holder.GetSpec(), heir.GetSpec()) {
+	if heir := a.Machine(slot.GetHeir()); replacement.Copies(&a.Snapshot, holder.GetSpec(), heir.GetSpec()) {
 		_ = a.deleteMachine(slot.GetHeir()) // It exists.
 		slot.Heir = ""
 	}
@@ -76,9 +61,9 @@ func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Ma
 }
 
 // forgetDataPlace gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
-// [state.Snapshot.MovedFrom], or else starts empty wherever its pool is.
+// [replacement.MovedFrom], or else starts empty wherever its pool is.
 func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
-	before := a.MovedFrom(m)
+	before := replacement.MovedFrom(&a.Snapshot, m)
 	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())
 	a.recordDisks(before)
 	if slot := a.Slot(m.GetSpec().GetSlot()); slot.GetDisksWith() != nil && slot.GetDisksWith().GetProvider() == m.GetSpec().GetProvider() {

@@ -115,7 +115,13 @@ func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 // markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
 func (a *applier) markServed(m *provisionrv1.Machine) {
 	slot := a.Slot(m.GetSpec().GetSlot())
-	if slot == nil || slot.GetServed() && slot.GetDisksWith() == nil || slot.GetHolder() != m.GetMetadata().GetName() {
+	if slot.GetHolder() != m.GetMetadata().GetName() {
+		return
+	}
+	if a.DiskHome(m.GetSpec().GetSlot()) != nil && a.FeatureLevel() >= state.LevelMounts {
+		a.recordDisks(m)
+	}
+	if slot.GetServed() && slot.GetDisksWith() == nil {
 		return
 	}
 	slot = proto.CloneOf(slot)

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/fsm/rules"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -119,6 +120,7 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 		a.Put(&provisionrv1.Slot{
 			Metadata: &provisionrv1.Metadata{Name: slot, Generation: 1, Version: a.version, Created: a.now},
 			Pool:     name, Index: number, Fqdn: slot + "." + zone.GetSpec().GetDomain(),
+			DisksWith: replacement.LastMachine(&a.Snapshot, pool, slot),
 		})
 		a.names = true
 	}

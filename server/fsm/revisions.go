@@ -22,6 +22,9 @@ func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
 	kept := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
 	for m := range a.MachinesOf(name) {
 		kept[state.Wanted(pool, m)] = true
+		if state.Living(m) && a.FeatureLevel() >= state.LevelMounts {
+			kept[m.GetStatus().GetProvenGeneration()] = true // It says what its disks hold.
+		}
 	}
 	oldest := len(all) - maxRevisions
 	if a.FeatureLevel() >= state.LevelBrakes {

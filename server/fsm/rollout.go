@@ -12,6 +12,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/fsm/rules"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -277,7 +278,7 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	if m.GetStatus().GetReplace() == c.GetReason() {
 		return nil
 	}
-	if c.GetReason() != "" && a.Recovers(a.PoolOf(m), m) {
+	if c.GetReason() != "" && replacement.Of(&a.Snapshot, m, time.Time{}).Recovers {
 		return a.abandonData(m, clip(c.GetReason(), maxDetail))
 	}
 	m.Status.Replace = clip(c.GetReason(), maxDetail)

@@ -9,7 +9,9 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -166,9 +168,10 @@ func keptDisks(s *state.Snapshot, providerName string, disks []*provisionrv1.Kep
 			what = fmt.Sprintf("disk %d", d.GetNumber())
 		}
 		what = fmt.Sprintf("%s, %d GiB", what, d.GetSizeGib())
-		switch current := s.CurrentDisks(d.GetSlot()); {
+		left := func(m *raftlogv1.Mount) bool { return m.GetLeft() && m.GetNumber() == d.GetNumber() }
+		switch current := replacement.Data(s, d.GetSlot()); {
 		case current == nil, d.GetNumber() == 0:
-		case current.GetProvider() == providerName && current.GetSet() == d.GetSet():
+		case current.GetProvider() == providerName && current.GetSet() == d.GetSet() && !slices.ContainsFunc(current.GetDisks(), left):
 			what += ", current"
 		case d.GetSet() > current.GetSet():
 			what += ", of an unfinished move"

@@ -29,6 +29,8 @@ const (
 	IngressClosed
 	EgressOpened
 	EgressClosed
+	DiskLeftBehind
+	DiskReturned
 )
 
 // Loss is one thing that a request removes or exposes. It is the same for every caller.
@@ -48,10 +50,7 @@ func (r *Plan) lose(kind LossKind, pool, subject string) {
 
 // loseMachine leaves out what happens without the request too, so that a plan outlasts the progress of an earlier change.
 func (r *Plan) loseMachine(kind LossKind, m *provisionrv1.Machine) {
-	pool := r.Before.Pool(m.GetSpec().GetPool())
-	goesAnyway := !state.Stays(pool, m.GetSpec().GetIndex())
-	replacedAnyway := kind == MachineReplaced && r.Before.Outdated(pool, m) != ""
-	if !goesAnyway && !replacedAnyway {
+	if state.Stays(r.Before.Pool(m.GetSpec().GetPool()), m.GetSpec().GetIndex()) {
 		r.lose(kind, m.GetSpec().GetPool(), m.GetSpec().GetSlot())
 	}
 }

@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/spec/lint"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -22,75 +22,57 @@ var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |wit
 func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
 	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
-	size, then := after.GetSpec().GetSize(), future.Pool(after.GetMetadata().GetName())
-	if then.GetSpec().GetSize() != size {
-		then = after // The request will be refused.
-	}
-	have := make(map[uint32]*provisionrv1.Machine)
-	for m := range snapshot.MachinesOf(name) {
-		// During a move, a slot's machines differ, and its holder counts.
-		holds := snapshot.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
-		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && (holds || have[m.GetSpec().GetIndex()] == nil) {
-			have[m.GetSpec().GetIndex()] = m
-		}
+	size, then := after.GetSpec().GetSize(), future.Pool(name)
+	if r.Refused != nil {
+		then = after
 	}
 	respecified := before != nil && reconfigured(snapshot, future, name)
-	var created, replaced, deleted int
-	var movers []*provisionrv1.Machine
-	line := func(verb string, index uint32) {
-		c.Machines = append(c.Machines, fmt.Sprintf("%s %s-%d", verb, name, index))
-	}
-	var staying []*provisionrv1.Machine
-	lost := (*listing)(&c.Losses)
-	for index := range state.FinalNumbers(then) {
-		m := have[index]
-		var outdated string
-		if m != nil {
-			outdated = future.Outdated(after, m)
-		}
+	var created, replaced, moved, deleted int
+	said := bySlots{slots: map[sentence][]string{}}
+	lines, lost := (*listing)(&c.Machines), (*listing)(&c.Losses)
+	outcomes := r.outcomes(then)
+	for _, o := range outcomes {
 		switch {
-		case m == nil, outdated == "" && leaving(m):
-			line("create", index)
+		case !o.stays:
+		case o.machine == nil, o.Differs == "" && leaving(o.machine):
+			lines.add("create %s", o.slot)
 			created++
-		case outdated != "":
-			line("replace", index)
-			r.loseMachine(MachineReplaced, m)
-			lost.add("machine %s-%d is replaced, with %s: %s", name, index, DisksOf(m), outdated)
-			if future.Misplaced(after, m) != "" {
-				movers = append(movers, m)
-			} else {
+		case o.Differs != "":
+			lines.add("replace %s", o.slot)
+			if o.was.Differs == "" {
+				r.loseMachine(MachineReplaced, o.machine)
+			}
+			lost.add("machine %s is replaced, with %s: %s", o.slot, o.Loss(), o.Differs)
+			if !o.Misplaced {
 				replaced++
+			} else if moved++; o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
+				r.describeMove(then, o, said.of(o.slot), c)
 			}
 		case respecified:
-			line("converge", index)
-			staying = append(staying, m)
+			lines.add("converge %s", o.slot)
 		}
 	}
-	for _, index := range slices.Sorted(maps.Keys(have)) {
-		if state.Stays(then, index) {
+	for _, o := range outcomes {
+		r.describeDisks(then, o, said.of(o.slot), c)
+		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
+			r.deleteMachine(o.machine, c)
+			deleted++
+		}
+		heir := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
+		if heir == nil || leaving(heir) {
 			continue
 		}
-		r.deleteMachine(have[index], c)
-		deleted++
-	}
-	for _, index := range slices.Sorted(maps.Keys(have)) {
-		heir := snapshot.Machine(snapshot.Slot(have[index].GetSpec().GetSlot()).GetHeir())
-		if heir != nil && heir != have[index] && !leaving(heir) && (!state.Stays(then, index) || future.Outdated(after, heir) != "") {
-			line("delete the replacement of", index)
+		if end := decide(future, then, heir); !o.stays || end.Differs != "" {
+			lines.add("delete the replacement of %s", o.slot)
 			r.loseMachine(ReplacementDeleted, heir)
-			lost.add("the replacement of %s-%d at provider %s is deleted before it takes over, with %s",
-				name, index, heir.GetSpec().GetProvider(), DisksOf(heir))
+			lost.add("the replacement of %s at provider %s is deleted before it takes over, with %s", o.slot, heir.GetSpec().GetProvider(), end.Loss())
 		}
 	}
-	describeMoves(future, then, movers, c)
+	said.write()
 	describeProviders(future, after, c)
 	if respecified && future.Paused(then) {
 		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
-	}
-	describeDiskSizes(snapshot, before, after, staying, c)
-	if n := countUnkeptDisks(after, have); n > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("keep applies only to new machines: the disks of %d existing machines are still deleted with them, so copy their data before they are replaced", n))
 	}
 	if deleted > 0 {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, with what is on their disks", deleted))
@@ -126,7 +108,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if warning := meshLimitWarning(snapshot, after); warning != "" {
 		c.Warnings = append(c.Warnings, warning)
 	}
-	return created+replaced+len(movers)+deleted > 0
+	return created+replaced+moved+deleted > 0
 }
 
 // leaving reports whether a machine goes whatever its pool's spec becomes.
@@ -144,7 +126,7 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 func (r *Plan) deleteMachine(m *provisionrv1.Machine, c *provisionrv1.Change) {
 	r.loseMachine(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), DisksOf(m)))
+	c.Losses = append(c.Losses, fmt.Sprintf("machine %s is deleted, with %s", m.GetSpec().GetSlot(), replacement.Of(r.Before, m, r.Now).Loss()))
 }
 
 // unknownMachines returns the machines that a pool's firewall refers to and that no pool will have.
@@ -161,27 +143,6 @@ func unknownMachines(future *state.Snapshot, pool *provisionrv1.Pool) (names []s
 		}
 	}
 	return names
-}
-
-// countUnkeptDisks counts the machines with a disk that is now marked keep but was created without it.
-func countUnkeptDisks(pool *provisionrv1.Pool, have map[uint32]*provisionrv1.Machine) (n int) {
-	for _, m := range have {
-		for i, made := range m.GetSpec().GetHardware().GetDisks() {
-			if wanted := pool.GetSpec().GetHardware().GetDisks(); i < len(wanted) && wanted[i].GetKeep() && !made.GetKeep() {
-				n++
-				break
-			}
-		}
-	}
-	return n
-}
-
-// DisksOf describes the disks that are deleted with a machine.
-func DisksOf(m *provisionrv1.Machine) string {
-	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
-		return "all but its kept disks"
-	}
-	return "its disks"
 }
 
 // meshLimitWarning warns if a pool grows a VPN without relays beyond its mesh limit.

@@ -3,8 +3,10 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/dnszone"
 	"github.com/provisionr/provisionr/server/state"
@@ -14,6 +16,35 @@ import (
 type listing []string
 
 func (l *listing) add(format string, args ...any) { *l = append(*l, fmt.Sprintf(format, args...)) }
+
+// bySlots collects sentences, so that each stands once, with the names of all its slots in the place of SLOTS.
+type bySlots struct {
+	order []sentence
+	slots map[sentence][]string
+}
+
+type sentence struct {
+	list *[]string
+	text string
+}
+
+type sayer func(list *[]string, format string, args ...any)
+
+func (b *bySlots) of(slot string) sayer {
+	return func(list *[]string, format string, args ...any) {
+		s := sentence{list, fmt.Sprintf(strings.Replace(format, "SLOTS", "\x00", 1), args...)}
+		if b.slots[s] == nil {
+			b.order = append(b.order, s)
+		}
+		b.slots[s] = append(b.slots[s], slot)
+	}
+}
+
+func (b *bySlots) write() {
+	for _, s := range b.order {
+		*s.list = append(*s.list, strings.Replace(s.text, "\x00", text.Few(b.slots[s]), 1))
+	}
+}
 
 // losses lists what a change removes or exposes, apart from machines and firewalls. An omission in a manifest takes effect even if it
 // was unintended. before is nil for a new object, which can only open the way to something that exists.

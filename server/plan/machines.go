@@ -2,10 +2,12 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/feature"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -14,6 +16,37 @@ const maxMissing = 100
 
 // maxHolds limits the holds that a plan names.
 const maxHolds = 10
+
+// outcome is what a request makes of a slot, and was is what would become of it without the request.
+type outcome struct {
+	replacement.Replacement
+	was     replacement.Replacement
+	slot    string
+	machine *provisionrv1.Machine
+	stays   bool
+}
+
+// outcomes decides on each slot that a pool has, would have, or has left kept disks of, by number.
+func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
+	name := pool.GetMetadata().GetName()
+	numbers := slices.AppendSeq(r.Before.NumbersWithDisks(name), state.FinalNumbers(pool))
+	for slot := range r.Before.SlotsOf(name) {
+		numbers = append(numbers, slot.GetIndex())
+	}
+	slices.Sort(numbers)
+	for _, n := range slices.Compact(numbers) {
+		o := outcome{slot: state.SlotNamed(name, n), stays: state.Stays(pool, n)}
+		o.machine = r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
+		o.Replacement = replacement.Decide(r.After, replacement.Slot{Pool: pool, Index: n, Old: o.machine})
+		o.was = replacement.Decide(r.Before, replacement.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
+		all = append(all, o)
+	}
+	return all
+}
+
+func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replacement.Replacement {
+	return replacement.Decide(s, replacement.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
+}
 
 // Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.
 func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.MachinePlan {
@@ -29,7 +62,7 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 			p.Error = "it is being deleted"
 		}
 		have[m.GetSpec().GetIndex()] = true
-		switch why := after.Outdated(pool, m); {
+		switch why := decide(after, pool, m).Differs; {
 		case p.Error != "":
 		case !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil:
 			p.Error = "it would be deleted"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -66,7 +67,7 @@ func spotOutlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	}
 	var times []time.Time
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
-		if from, ok := state.ReturnsToSpot(p, m); ok && m.GetStatus().GetPhase() < draining {
+		if from, ok := replacement.ReturnsToSpot(p, m); ok && m.GetStatus().GetPhase() < draining {
 			times = append(times, from)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -40,7 +41,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	var bakedFrom string
 	if err == nil {
 		offer, bakedFrom = c.bakedOffer(ctx, p, m, offer)
-		offer, err = forKeptDisks(ctx, p, m, s.DiskSet(m), offer)
+		offer, err = forKeptDisks(ctx, p, m, replacement.By(s, m).Set, offer)
 	}
 	var choice *provisionrv1.Choice
 	if err == nil {

@@ -123,3 +123,19 @@ func TestNoEmptyDiskAfterPoolWasDeleted(t *testing.T) {
 		m.Until("web-1 starts empty", func(*state.Snapshot) bool { return m.first().GetStatus().GetLaunch() != nil })
 	})
 }
+
+func TestSlotThatMissedAMoveFetchesItsData(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		m.least = 0
+		for _, at := range []string{"a", "b"} {
+			m.to(at, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+			m.Until("two machines are left", m.Ready("web", 2))
+			m.arrives(at)
+		}
+		m.to("b")
+		m.arrives("b")
+		if got := m.Read().DiskHome("web-3"); got.GetProvider() != "b" || len(got.GetBegun().GetCopied()) != 1 {
+			t.Errorf("the data of web-3 is at %v, want a copy at b", got)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
+	"github.com/provisionr/provisionr/server/replacement"
 )
 
 // growTimeout bounds one attempt to enlarge a disk. The next one goes on waiting for what it began.
@@ -27,7 +28,7 @@ func (c caller) grow(ctx context.Context, a planner.Action) error {
 	}
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
-	if m == nil || !slices.Contains(s.Growths(s.PoolOf(m), m), a.Growth) {
+	if m == nil || !slices.Contains(replacement.Of(s, m, time.Now()).Growths, a.Growth) {
 		return errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 	}
 	disks, err := provider.KeptDisks(call, p, m.GetSpec().GetSlot())

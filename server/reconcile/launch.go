@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/boot"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -32,7 +33,7 @@ func launchRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv
 		Placement: proto.CloneOf(spec.GetPlacement()), Spot: proto.CloneOf(spec.GetSpot()),
 		KeptDisks: state.KeptDisks(spec.GetHardware()), PublicAddress: state.PublicAddress(spec.GetPlacement(), spec.GetIndex()),
 	}
-	request.DiskSet = s.DiskSet(m)
+	request.DiskSet = replacement.By(s, m).Set
 	if request.Placement != nil {
 		request.Placement.PublicAddresses = nil // The request needs only this machine's address.
 	}

@@ -27,6 +27,8 @@ type Block struct {
 	Obstacle Obstacle
 	// Remedy is "" if the block ends by itself.
 	Why, Remedy string
+	// User is the machine that has the disks, if they are InUse.
+	User *provisionrv1.Machine
 }
 
 // StopsLaunch reports whether there is a block with which no machine may be launched.
@@ -49,14 +51,16 @@ func (b *Block) String() string {
 
 func (d *decision) unlisted(disk Disk) *Block {
 	why := fmt.Sprintf("%s cannot take kept %s to another provider, because only file systems are copied", d.name, disk)
-	return &Block{Unlisted, why, fmt.Sprintf("first list its file system under filesystems, with `disk: %d`, and let that roll out; then move "+
-		"the pool. To start with empty disks instead, set rollout.moveData to drain", disk.Number)}
+	remedy := fmt.Sprintf("first list its file system under filesystems, with `disk: %d`, and let that roll out; then move "+
+		"the pool. To start with empty disks instead, set rollout.moveData to drain", disk.Number)
+	return &Block{Obstacle: Unlisted, Why: why, Remedy: remedy}
 }
 
 func (d *decision) remounted(disk Disk, path string) *Block {
 	why := fmt.Sprintf("%s cannot copy kept %s to another provider and mount it at %s in one step", d.name, disk, path)
-	return &Block{Remounted, why, fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+
-		"with `label: %s` unless the file system names a label", disk.Path, implied.Label(disk.Path))}
+	remedy := fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+
+		"with `label: %s` unless the file system names a label", disk.Path, implied.Label(disk.Path))
+	return &Block{Obstacle: Remounted, Why: why, Remedy: remedy}
 }
 
 func (d *decision) renumbered(disk Disk, onto uint32) *Block {
@@ -65,8 +69,9 @@ func (d *decision) renumbered(disk Disk, onto uint32) *Block {
 	if !d.handsOver() {
 		empty = d.giveUp()
 	}
-	return &Block{Renumbered, why, fmt.Sprintf("leave it at position %d of hardware.disks, and add new disks at the end. "+
-		"To start with an empty %s instead, %s", disk.Number, disk.Path, empty)}
+	remedy := fmt.Sprintf("leave it at position %d of hardware.disks, and add new disks at the end. "+
+		"To start with an empty %s instead, %s", disk.Number, disk.Path, empty)
+	return &Block{Obstacle: Renumbered, Why: why, Remedy: remedy}
 }
 
 func (d *decision) giveUp() string {
@@ -75,20 +80,21 @@ func (d *decision) giveUp() string {
 
 // launchBlock returns why a machine with kept disks must not be launched yet, or nil.
 func (d *decision) launchBlock(data *raftlogv1.DiskHome) *Block {
+	elsewhere := data != nil && !data.GetReleased() && data.GetProvider() != d.To.GetProvider()
 	switch user := d.diskUser(); {
 	case d.s.FeatureLevel() < state.LevelDisks:
-		return &Block{Unsupported, "disks are kept once all servers are upgraded", ""}
-	case user != nil:
-		phase := state.PhaseName(user.GetStatus().GetPhase())
-		return &Block{InUse, fmt.Sprintf("the disks of %s are with machine %s, which is %s", d.name, user.GetMetadata().GetName(), phase), ""}
+		return &Block{Obstacle: Unsupported, Why: "disks are kept once all servers are upgraded"}
 	case data == nil && d.s.DiskHomesFull():
 		why := fmt.Sprintf("%d slots have kept disks, which is the limit", state.MaxDiskHomes)
-		return &Block{Unsupported, why, "delete unused ones with `provisionr delete disk`"}
-	case data == nil, data.GetReleased(), data.GetProvider() == d.To.GetProvider():
-	case !d.Copies && !state.SkipsCopy(d.newest):
+		return &Block{Obstacle: Unsupported, Why: why, Remedy: "delete unused ones with `provisionr delete disk`"}
+	case elsewhere && !d.Copies && !state.SkipsCopy(d.newest):
 		d.From = data.GetProvider()
 		why := fmt.Sprintf("the data of %s is on kept disks at provider %s, and no machine is there to copy it from", d.name, d.From)
-		return &Block{DataElsewhere, why, "apply the pool with that provider and move it once it is ready, or " + d.giveUp()}
+		return &Block{Obstacle: DataElsewhere, Why: why, Remedy: "apply the pool with that provider and move it once it is ready, or " + d.giveUp()}
+	case user != nil:
+		phase := state.PhaseName(user.GetStatus().GetPhase())
+		why := fmt.Sprintf("the disks of %s are with machine %s, which is %s", d.name, user.GetMetadata().GetName(), phase)
+		return &Block{Obstacle: InUse, Why: why, User: user}
 	}
 	return nil
 }

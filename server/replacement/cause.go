@@ -34,7 +34,7 @@ func (d *decision) decideCause() {
 	case asked != "":
 		d.Cause, d.Why = Asked, asked
 	case mortal && !d.s.Paused(d.newest) && d.due(end):
-		d.Cause, d.Why = Aged, state.Aged
+		d.Cause, d.Why = Aged, "it is older than machineTtl"
 	case d.Recovers:
 	case d.Misplaced:
 		d.Cause, d.Why = Moved, d.Differs

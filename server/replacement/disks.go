@@ -53,12 +53,24 @@ func (r Replacement) CopiedPaths() (paths []string) {
 	return paths
 }
 
+func (r Replacement) sparesAny() bool {
+	return slices.ContainsFunc(r.Disks, func(d Disk) bool { return d.Fate != Deleted && d.Fate != Returns })
+}
+
 // Loss names the disks that are deleted with the machine.
 func (r Replacement) Loss() string {
-	if slices.ContainsFunc(r.Disks, func(d Disk) bool { return d.Fate != Deleted && d.Fate != Returns }) {
+	if r.sparesAny() {
 		return "all but its kept disks"
 	}
 	return "its disks"
+}
+
+// Exceptions continues the statement that the machine's data is lost.
+func (r Replacement) Exceptions() string {
+	if r.sparesAny() {
+		return ", except on kept disks" + r.Surprises()
+	}
+	return r.Surprises()
 }
 
 // Surprises says of which kept disks the next machine lacks the data, or has outdated data, as further clauses of a sentence.
@@ -158,8 +170,9 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	if d.From == d.To.GetProvider() {
 		// A machine that recovers data has the disks of its time, whatever the pool lists now.
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
+		renumbered := onto != disk.Number && !recovers && d.s.FeatureLevel() >= state.LevelMounts
 		switch {
-		case onto != disk.Number && !recovers && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
+		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
 			d.Block = d.renumbered(disk, onto)
 		case keeps(d.To, disk.Number):
 			disk.Fate = Reattached

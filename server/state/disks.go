@@ -16,19 +16,6 @@ func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 	return numbers
 }
 
-// DiskHolder returns another machine of a machine's slot that may still have the slot's disks at its provider, or nil: one that was
-// launched with disks to keep and is not known to be gone.
-func (s *Snapshot) DiskHolder(m *provisionrv1.Machine) *provisionrv1.Machine {
-	for other := range s.MachinesAt(m.GetSpec().GetPool(), m.GetSpec().GetIndex()) {
-		if other.GetMetadata().GetName() != m.GetMetadata().GetName() && other.GetSpec().GetProvider() == m.GetSpec().GetProvider() &&
-			other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && other.GetStatus().GetLaunch() != nil &&
-			len(KeptDisks(other.GetSpec().GetHardware())) > 0 {
-			return other
-		}
-	}
-	return nil
-}
-
 // MountsOtherDisks reports whether a pool wants a file system on a disk that a machine lacks, or on another than the kept one that has it.
 func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	if len(p.GetSpec().GetFilesystems()) == 0 || s.FeatureLevel() < LevelMounts {

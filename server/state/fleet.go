@@ -61,9 +61,6 @@ func (s *Snapshot) Paused(p *provisionrv1.Pool) bool {
 	return s.Cluster().GetPaused() != "" || p.GetRollout().GetPaused() != ""
 }
 
-// Aged is the reason for replacing a machine after [EndOfLife].
-const Aged = "it is older than machineTtl"
-
 // EndOfLife returns when a machine's lifetime ends. ok is false if it has no limit, or has not been ready yet.
 func EndOfLife(p *provisionrv1.Pool, m *provisionrv1.Machine) (end time.Time, ok bool) {
 	ttl := p.GetSpec().GetMachineTtl()

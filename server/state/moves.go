@@ -51,60 +51,18 @@ func (s *Snapshot) leftForDefault(p *provisionrv1.Pool, at Place) bool {
 	return false
 }
 
-// GenerationOn returns the generation whose spec a machine gets. wanted is its pool at its target generation. A machine that waits to be moved
-// keeps the one that it has proven, because the new spec may not suit its place.
+// GenerationOn returns the generation whose spec a machine gets. wanted is its pool at its target generation. A machine that waits
+// to be replaced keeps the one that it has proven, if the new spec is written for another place or other disks.
 func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	generation, proven := wanted.GetMetadata().GetGeneration(), m.GetStatus().GetProvenGeneration()
 	if proven == 0 || proven == generation || s.FeatureLevel() < LevelMoves {
 		return generation
 	}
-	if s.Misplaced(wanted, m) == "" || s.Revision(m.GetSpec().GetPool(), proven) == nil {
+	suits := s.Misplaced(wanted, m) == "" && !s.MountsOtherDisks(wanted, m)
+	if suits || s.Revision(m.GetSpec().GetPool(), proven) == nil {
 		return generation
 	}
 	return proven
-}
-
-// leavesDisks reports whether a slot's next machine keeps disks too, but cannot attach those of the one before.
-func leavesDisks(from, to *provisionrv1.MachineSpec) bool {
-	return from.GetProvider() != to.GetProvider() && len(KeptDisks(from.GetHardware())) > 0 && len(KeptDisks(to.GetHardware())) > 0
-}
-
-// copiesTo is [leavesDisks] for the machine that a pool would make next.
-func copiesTo(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	return leavesDisks(m.GetSpec(), &provisionrv1.MachineSpec{Provider: Destination(p, m), Hardware: p.GetSpec().GetHardware()})
-}
-
-// StandsBy reports whether an heir in another place must not run its pool's services beside the holder: it has yet to get the data, or
-// the other members know a machine by its name or number, as in a quorum or among replicas that must drain.
-func StandsBy(p *provisionrv1.Pool, holder, heir *provisionrv1.Machine) bool {
-	policy := p.GetSpec().GetRollout()
-	hasIdentity := policy.GetMembersAtOnce() > 0 || policy.GetMustDrain()
-	return PlaceOf(holder) != PlaceOf(heir) && (hasIdentity || leavesDisks(holder.GetSpec(), heir.GetSpec()))
-}
-
-// MoveSurge returns how many extra machines a pool may have for a misplaced one to get an heir. With 0 it is deleted first.
-func MoveSurge(p *provisionrv1.Pool, holder *provisionrv1.Machine) int {
-	surge := max(1, MaxUnavailable(p))
-	if safety := p.GetSpec().GetSafety(); safety != nil && safety.MaxSurge != nil {
-		surge = int(safety.GetMaxSurge())
-	}
-	switch {
-	case copiesTo(p, holder):
-		return max(1, surge)
-	case HoldsExclusives(At(p, Destination(p, holder)), holder):
-		return 0
-	}
-	return surge
-}
-
-// Recovers reports whether a machine is coming up at a provider that its pool has left, because the slot's data is still there. It
-// moves once it has been ready.
-func (s *Snapshot) Recovers(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	if Served(m) || !copiesTo(p, m) {
-		return false
-	}
-	slot := s.Slot(m.GetSpec().GetSlot())
-	return slot.GetHolder() == m.GetMetadata().GetName() && slot.GetDisksWith().GetProvider() == m.GetSpec().GetProvider() && s.Misplaced(p, m) != ""
 }
 
 // Needs returns the places that must not be deleted for a pool's sake: its [Snapshot.Places], and those that the undo of an unfinished

@@ -46,3 +46,6 @@ func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice
 	}
 	return choices
 }
+
+// IsSpot reports whether a machine was launched on spot capacity.
+func IsSpot(m *provisionrv1.Machine) bool { return m.GetStatus().GetLaunch().GetChoice().GetSpot() }

@@ -41,28 +41,3 @@ func NumberAtProvider(p *provisionrv1.Pool, index uint32) uint32 {
 	}
 	return (index + n - 1) / n
 }
-
-// ProviderOfNext returns the provider of a slot's next machine. It is always one that the pool names. An heir tries that of its holder
-// first, because a replacement elsewhere is a move.
-func (s *Snapshot) ProviderOfNext(p *provisionrv1.Pool, slot *provisionrv1.Slot) string {
-	if FallsBack(p) {
-		holder := s.Machine(slot.GetHolder()).GetSpec()
-		for _, provider := range []string{s.TiedTo(p, slot), slot.GetFallback(), holder.GetProvider()} {
-			if Names(p, provider) {
-				return provider
-			}
-		}
-	}
-	return ProviderFor(p, slot.GetIndex())
-}
-
-// TiedTo returns the provider at which a slot's kept disks hold it, or "" if it has none at one that the pool names.
-func (s *Snapshot) TiedTo(p *provisionrv1.Pool, slot *provisionrv1.Slot) string {
-	if at := slot.GetDisksWith().GetProvider(); Names(p, at) {
-		return at
-	}
-	if home := s.DiskHome(slot.GetMetadata().GetName()); !home.GetReleased() && Names(p, home.GetProvider()) {
-		return home.GetProvider()
-	}
-	return ""
-}

@@ -2,25 +2,43 @@ package why
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// addMove makes a machine's line in a rollout say what the move of its slot waits for, if it moves.
-func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot) {
-	holder, heir := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
-	if snapshot.Recovers(snapshot.PoolOf(holder), holder) {
-		instead := "leaves the data behind"
-		if before := snapshot.MovedFrom(holder); before != nil {
-			instead = fmt.Sprintf("returns to the old disks at %s, without what was written since", state.PlaceOf(before))
-		}
-		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
-			state.PlaceOf(holder), slot.Name, instead)
+// Replacing says what comes of a user's request to replace a machine.
+func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+	slot, r := m.GetSpec().GetSlot(), replacement.Of(snapshot, m, time.Time{})
+	switch {
+	case r.Recovers:
+		return fmt.Sprintf("%s is replaced now, and %s", slot, insteadOfRecovery(snapshot, m))
+	case r.Block != nil:
+		return fmt.Sprintf("%s will be replaced, losing %s, but not yet: %s", slot, r.Loss(), r.Block)
 	}
-	if heir == nil || state.PlaceOf(heir) == state.PlaceOf(holder) {
+	return fmt.Sprintf("%s will be replaced in its turn, losing %s%s", slot, r.Loss(), r.Surprises())
+}
+
+// insteadOfRecovery says what a slot does if the machine that recovers its data is given up.
+func insteadOfRecovery(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+	if before := replacement.MovedFrom(snapshot, m); before != nil {
+		return fmt.Sprintf("returns to the old disks at %s, without what was written since", state.PlaceOf(before))
+	}
+	return "leaves the data behind"
+}
+
+// addMove makes a machine's line in a rollout say what the move of its slot waits for, if it moves.
+func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, r replacement.Replacement) {
+	holder, heir := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
+	if r.Recovers {
+		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
+			state.PlaceOf(holder), slot.Name, insteadOfRecovery(snapshot, holder))
+	}
+	if heir == nil || !r.Moves {
 		return
 	}
 	status, wait := heir.GetStatus(), p.GetRollout().GetWait()

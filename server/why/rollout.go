@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -86,8 +87,9 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		if slot.Holder == nil {
 			continue
 		}
-		line := machineInRollout(snapshot, p, slot, now)
-		addMove(line, snapshot, p, slot)
+		next := replacement.Of(snapshot, slot.Holder, now)
+		line := machineInRollout(snapshot, p, slot, interruption(slot.Holder, next), now)
+		addMove(line, snapshot, p, slot, next)
 		out.Machines = append(out.Machines, line)
 		if line.State == machineProven && state.Stays(p, slot.Index) {
 			out.Done++
@@ -135,14 +137,14 @@ func baseline(snapshot *state.Snapshot, current *provisionrv1.Revision) *provisi
 }
 
 // machineInRollout returns one machine's state in a rollout.
-func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, now time.Time) *provisionrv1.RolloutMachine {
+func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, interrupts string, now time.Time) *provisionrv1.RolloutMachine {
 	m, s, generation := slot.Holder, slot.Holder.GetStatus(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.RolloutMachine{
 		Machine: slot.Name, Id: m.GetMetadata().GetName(), Wanted: slot.Wanted, Proven: s.GetProvenGeneration(), Since: s.GetSince(),
 		Failure: slot.Failure, Deadline: slot.Turn.GetDeadline(),
 	}
 	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
-	interrupts, starting := interruption(snapshot, p, m, now), stillStarting(p, slot, now)
+	starting := stillStarting(p, slot, now)
 	switch {
 	case slot.HeldByHand() && slot.UpToDate && interrupts == "":
 		out.State, out.Reason, out.Since = machineProven, findings.Held(slot.Hold), s.GetProvenAt()
@@ -197,16 +199,11 @@ func stillStarting(p *provisionrv1.Pool, slot poolview.Slot, now time.Time) *tim
 }
 
 // interruption returns why a machine needs a turn, or "".
-func interruption(snapshot *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine, now time.Time) string {
-	const replacement = "replacement: "
-	s := m.GetStatus()
-	if why := cmp.Or(s.GetReplace(), snapshot.Outdated(snapshot.PoolAt(p, state.Wanted(p, m)), m)); why != "" {
-		return replacement + why
+func interruption(m *provisionrv1.Machine, r replacement.Replacement) string {
+	if r.Cause != replacement.None {
+		return "replacement: " + r.Why
 	}
-	if end, ok := state.EndOfLife(p, m); ok && end.Before(now) {
-		return replacement + state.Aged
-	}
-	if waits := s.GetAgent().GetInterrupts(); len(waits) > 0 {
+	if waits := m.GetStatus().GetAgent().GetInterrupts(); len(waits) > 0 {
 		return text.Few(waits)
 	}
 	return ""

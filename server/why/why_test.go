@@ -123,7 +123,7 @@ func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
 		provisionrv1.Phase_PHASE_DRAINING: machineChanging, provisionrv1.Phase_PHASE_CONVERGING: machineFailing,
 	} {
 		m := &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{Phase: phase, Agent: &provisionrv1.AgentStatus{Failed: true}}}
-		if got := machineInRollout(state.New().Read(), &provisionrv1.Pool{}, poolview.Slot{Holder: m}, at(1).AsTime()); got.GetState() != want {
+		if got := machineInRollout(state.New().Read(), &provisionrv1.Pool{}, poolview.Slot{Holder: m}, "", at(1).AsTime()); got.GetState() != want {
 			t.Errorf("%s: got %v, want %s", phase, got, want)
 		}
 	}

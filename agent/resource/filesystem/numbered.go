@@ -15,6 +15,10 @@ func numbered(h *host.Host, list []disk, wanted []*agentv1.Filesystem, made map[
 	for _, d := range list {
 		last = max(last, d.number)
 	}
+	// A machine that recovers a slot's data may have fewer disks than the pool has by now.
+	for _, want := range wanted {
+		last = max(last, int(want.GetDisk()))
+	}
 	if number == 0 || int(number) > last {
 		return ""
 	}

@@ -134,7 +134,7 @@ func TestLabel(t *testing.T) {
 		}
 	}
 	a, b := label(&agentv1.Filesystem{Path: "/srv/a/very-long"}), label(&agentv1.Filesystem{Path: "/srv/b/very-long"})
-	if a == b || len(a) > maxLabel || !strings.HasPrefix(a, "y-long-") && !strings.HasPrefix(a, "long-") {
+	if a == b || len(a) > 11 || !strings.HasPrefix(a, "y-long-") && !strings.HasPrefix(a, "long-") {
 		t.Errorf("labels %s and %s", a, b)
 	}
 }

@@ -262,7 +262,6 @@ func (w *World) Until(what string, condition func(*state.Snapshot) bool) time.Du
 			w.t.Fatalf("%s passed and %s is not so:\n%s", w.Patience, what, w.Describe())
 		}
 		time.Sleep(250 * time.Millisecond)
-		w.agree(w.Read())
 		if w.Check != nil {
 			w.Check(w)
 		}

@@ -6,26 +6,56 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// DataFollows refuses a new provider for a pool that has machines with kept disks, if their data could not be copied there.
+const withoutData = "to start with empty disks instead, set rollout.moveData to drain"
+
+// DataFollows refuses a spec with which the data on a pool's kept disks could not follow its machines.
 func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
-	const without = "to start with empty disks instead, set rollout.moveData to drain"
-	name, before := pool.GetMetadata().GetName(), present.GetSpec().GetHardware()
+	name, kept := pool.GetMetadata().GetName(), state.KeptDisks(present.GetSpec().GetHardware())
 	from, to := spec.Providers(present.GetSpec()), spec.Providers(pool.GetSpec())
-	if slices.Equal(from, to) || len(state.KeptDisks(before)) == 0 || state.SkipsCopy(pool) || !s.HasMachines(name) {
-		return nil
-	}
+	copies := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
 	for _, provider := range to {
-		if p := s.Provider(provider); p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
+		if p := s.Provider(provider); copies && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
 			return errs.New(errs.Conflict, "pool %s has kept disks, and provider %s cannot keep any", name, provider).
-				WithHint("choose another provider; %s", without)
+				WithHint("choose another provider; %s", withoutData)
 		}
 	}
-	if _, bare := state.CopiedPaths(before, pool.GetSpec()); bare != 0 {
-		return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, bare).
-			WithHint("first list its file system under filesystems, with `disk: %d`; %s", bare, without)
+	switch {
+	case s.FeatureLevel() >= state.LevelMounts:
+		return refuseAmbiguous(s, present, pool)
+	case copies:
+		return refuseUnlisted(kept, pool)
+	}
+	return nil
+}
+
+// refuseAmbiguous refuses a spec that blocks the replacement of a machine, unless the present one does so too.
+func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
+		return nil
+	}
+	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
+		blockWith := func(p *provisionrv1.Pool) *replacement.Block {
+			return replacement.Decide(s, replacement.Slot{Pool: p, Index: slot.GetIndex(), Old: s.Machine(slot.GetHolder())}).Block
+		}
+		if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
+			return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
+		}
+	}
+	return nil
+}
+
+// refuseUnlisted is the rule below [state.LevelMounts].
+func refuseUnlisted(kept []uint32, pool *provisionrv1.Pool) *errs.Error {
+	for _, n := range slices.Backward(state.KeptDisks(pool.GetSpec().GetHardware())) {
+		listed := slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetDisk() == n })
+		if name := pool.GetMetadata().GetName(); !listed && slices.Contains(kept, n) {
+			return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, n).
+				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, withoutData)
+		}
 	}
 	return nil
 }

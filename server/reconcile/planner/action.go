@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/scaling"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -127,7 +128,7 @@ type Action struct {
 	Undo     *provisionrv1.Undo
 	Ports    []uint32
 	History  scaling.History
-	Growth   state.Growth
+	Growth   replacement.Growth
 	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
 	Later bool
 }

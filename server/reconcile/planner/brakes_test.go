@@ -147,7 +147,7 @@ func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 			p.Spec.MachineTtl, p.Rollout = durationpb.New(time.Minute), &provisionrv1.Rollout{Settled: 1, Members: 3, Paused: paused}
 		})
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
-		if got := replacements(t, s, state.Aged); got != want {
+		if got := replacements(t, s, "it is older than machineTtl"); got != want {
 			t.Errorf("paused %q: got %d replacements, want %d", paused, got, want)
 		}
 	}

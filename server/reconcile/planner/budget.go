@@ -152,7 +152,7 @@ func (b *budget) replaceFailed(p *planner, m *provisionrv1.Machine) {
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (b *budget) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	if b.slots[m.GetSpec().GetIndex()].awaitsHeir(m) {
+	if s := b.slots[m.GetSpec().GetIndex()]; s.awaitsHeir(m) || s.blocked() {
 		return
 	}
 	if why := p.outdated(b, m); why != "" && !b.withholdsReplacement(m) && !p.spared(m) {
@@ -180,7 +180,7 @@ func (b *budget) spend(p *planner) {
 	held := 0
 	for _, c := range b.lost {
 		s := b.slots[c.machine.GetSpec().GetIndex()]
-		if s.heir != nil && s.living() && !s.copies {
+		if s.heir != nil && s.living() && !s.copying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)
 			}

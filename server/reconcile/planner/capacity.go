@@ -6,6 +6,7 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -23,7 +24,7 @@ func (p *planner) fallBack(b *budget, m *provisionrv1.Machine) bool {
 	pool, s := b.poolFor(p, m), b.slots[m.GetSpec().GetIndex()]
 	all, here := pool.GetSpec().GetProviders(), m.GetSpec().GetProvider()
 	i := slices.Index(all, here)
-	if !state.FallsBack(pool) || i < 0 || p.Snapshot.TiedTo(pool, s.row) != "" {
+	if !state.FallsBack(pool) || i < 0 || replacement.TiedTo(p.Snapshot, pool, m.GetSpec().GetSlot()) != "" {
 		return false
 	}
 	next := p.firstAnswering(all[i+1:])

@@ -13,6 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -126,11 +127,17 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 // generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
 // the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
 // too, unless the settled generation is itself unproven.
-func (b *budget) generationOf(index uint32) uint64 {
+func (b *budget) generationOf(p *planner, index uint32) uint64 {
 	r := b.rollout
+	left := func(generation uint64) int {
+		return len(b.refill(p, b.slots[index], generation).With(replacement.LeftBehind))
+	}
 	fails := func(index uint32) bool { return b.slots[index].failures(r.Settled) > 0 }
 	switch {
-	case r.Settled == r.Generation, r.Halted != "":
+	case r.Settled == r.Generation:
+	case left(r.Generation) < left(r.Settled):
+		return r.Generation // No brake is worth a start without data that the pool keeps.
+	case r.Halted != "":
 	case b.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
 	case !fails(index), r.Paused != "":
@@ -172,7 +179,7 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	if phase := status.GetPhase(); phase < converging || phase > unreachable {
 		// A rollout waits for a machine that is coming up or leaving, and leaves its failures to the repair.
-		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(view.Index), 0, nil, nil, false
+		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = b.generationOf(p, view.Index), 0, nil, nil, false
 		return out
 	}
 	s, known, settled := b.slots[view.Index], p.recall(id), p.settled(m)
@@ -249,14 +256,14 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 		return change.Want{}
 	}
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
-		return b.moveTurn(p, s)
+		return s.moveTurn()
 	}
-	if why := p.outdated(b, m); why != "" {
+	if s.Cause != replacement.None {
 		// A machine that is not ready is left to repair, and one that gets an heir waits for it.
-		if status.GetPhase() != ready || s.heir != nil || s.outdated != "" || s.noticed != "" {
+		if status.GetPhase() != ready || s.Order != replacement.DeleteFirst || s.blocked() {
 			return change.Want{}
 		}
-		return change.Want{Kind: change.Replace, Reason: why}
+		return change.Want{Kind: change.Replace, Reason: s.Why}
 	}
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return change.Want{Kind: change.InPlace, Reason: firstOf(waits)}

@@ -25,14 +25,11 @@ const (
 // copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
 // first pass, and the hand-over after the final one. The agents do the work by their desired states.
 func (p *planner) copyObstacle(b *budget, s *slot) string {
-	if !s.copies {
+	if !s.copying() {
 		return ""
 	}
 	name, c := s.holder.GetSpec().GetSlot(), state.CopyProgress(s.holder, s.heir)
-	_, bare := state.CopiedPaths(s.holder.GetSpec().GetHardware(), b.poolFor(p, s.heir).GetSpec())
 	switch {
-	case bare != 0:
-		return fmt.Sprintf("kept disk %d cannot be copied: list its file system under filesystems, or set rollout.moveData to drain", bare)
 	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
 		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
 	case s.holder.GetStatus().GetPhase() == unreachable:
@@ -51,7 +48,7 @@ func (p *planner) copyObstacle(b *budget, s *slot) string {
 // copyFailure returns why the first pass of a slot's copy fails, or nil. The silence of its holder is not the fault of the move.
 func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	cause := state.CopyProgress(s.holder, s.heir).GetError()
-	if !s.copies || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
+	if !s.copying() || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
 		return nil
 	}
 	f := &provisionrv1.Failure{
@@ -67,7 +64,7 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 // stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
 // taken writes, so it must not be deleted: it is degraded, and moves like any other.
 func (p *planner) stranded(b *budget, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
-	return f != nil && p.Snapshot.Recovers(b.poolFor(p, m), m) &&
+	return f != nil && p.decided(b, m).Recovers &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
@@ -89,11 +86,13 @@ func (s *slot) copyProgress() string {
 // abortsCopy plans to return a holder to service if the final pass of its copy is not going to end well, and reports whether it did.
 func (p *planner) abortsCopy(b *budget, s *slot) bool {
 	since := s.holder.GetStatus().GetStandby()
-	if since == nil || state.DisksOf(s.holder) == nil || s.heir != nil && !s.copies {
+	if since == nil || state.DisksOf(s.holder) == nil || s.heir != nil && !s.copying() {
 		return false
 	}
 	var why string
 	switch c, limit := state.CopyProgress(s.holder, s.heir), change.Deadline(b.rollout.Policy); {
+	case s.blocked():
+		why = s.Block.String()
 	case !s.living() && s.heir.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:

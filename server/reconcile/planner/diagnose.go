@@ -31,7 +31,7 @@ func (p *planner) diagnose(b *budget, m *provisionrv1.Machine, objection *provis
 		f = oldAgentFailure(b.pool, m)
 	}
 	if f == nil {
-		f = p.growthFailure(b, m)
+		f = cmp.Or(p.blockFailure(b, m), p.growthFailure(b, m))
 	}
 	if f == nil {
 		return d

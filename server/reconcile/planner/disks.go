@@ -1,25 +1,20 @@
 package planner
 
 import (
-	"fmt"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
-// diskObstacle returns why a machine cannot have the slot's disks yet, or "".
-func (p *planner) diskObstacle(m *provisionrv1.Machine) string {
-	if len(state.KeptDisks(m.GetSpec().GetHardware())) == 0 {
-		return ""
+// blockFailure returns why a machine that should be replaced stays, or nil. It halts a rollout, and leaves the machine in service.
+func (p *planner) blockFailure(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
+	s := b.slots[m.GetSpec().GetIndex()]
+	if m != s.holder || !s.blocked() {
+		return nil
 	}
-	if p.Snapshot.FeatureLevel() < state.LevelDisks {
-		return "disks are kept once all servers are upgraded"
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: "disks", Cause: s.Block.Why, Next: s.Block.Remedy, Since: timestamppb.New(p.now),
 	}
-	if other := p.Snapshot.DiskHolder(m); other != nil {
-		return fmt.Sprintf("the disks of %s are with machine %s, which is %s", m.GetSpec().GetSlot(), other.GetMetadata().GetName(),
-			state.PhaseName(other.GetStatus().GetPhase()))
-	}
-	return p.Snapshot.DataElsewhere(m)
 }
 
 // showWaiting shows in a pending machine's status why it is not launched.

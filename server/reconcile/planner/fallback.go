@@ -17,12 +17,8 @@ const (
 // mayReturn reports whether a slot's holder has run on demand for spot.returnAfter, and nothing else is under way with it. If that ceases
 // to be true, the slot's heir is given up.
 func (p *planner) mayReturn(b *budget, s *slot) bool {
-	from, fellBack := state.ReturnsToSpot(b.pool, s.holder)
-	if !fellBack {
-		return false
-	}
 	atRest := b.rollout.Settled == b.rollout.Generation && b.rollout.Halted == "" && !p.Snapshot.Paused(b.pool)
-	return atRest && s.keepsName() && b.undisturbed(s.holder) && p.outdated(b, s.holder) == "" && p.due(from)
+	return s.BackToSpot && atRest && s.keepsName() && b.undisturbed(s.holder)
 }
 
 // returnsWithHeir reports whether a slot's heir is of use for its return: it is a spot machine, or has yet to be launched as one.

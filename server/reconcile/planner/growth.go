@@ -6,27 +6,14 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // GrowthError is why the provider has not enlarged a disk.
 type GrowthError struct {
-	state.Growth
+	replacement.Growth
 	Why string
-}
-
-// growth returns the next disk that must be enlarged for a machine's target generation, if there is one.
-func (p *planner) growth(b *budget, m *provisionrv1.Machine) (state.Growth, bool) {
-	if all := p.Snapshot.Growths(b.poolFor(p, m), m); len(all) > 0 && p.outdated(b, m) == "" {
-		return all[0], true
-	}
-	return state.Growth{}, false
-}
-
-// grows reports whether a machine has a disk that must be enlarged.
-func (p *planner) grows(b *budget, m *provisionrv1.Machine) bool {
-	_, ok := p.growth(b, m)
-	return ok
 }
 
 // planGrowth plans to enlarge a disk. That interrupts nothing, so it needs no turn; nor a ready machine, whose disk may be full.
@@ -35,10 +22,11 @@ func (p *planner) planGrowth(b *budget, m *provisionrv1.Machine) {
 	if status.GetPhase() < converging || status.GetPhase() > degraded || status.GetAgent().GetLevel() < state.LevelGrowth {
 		return
 	}
-	g, ok := p.growth(b, m)
-	if !ok || p.Snapshot.HoldOf(m) != nil {
+	growths := p.decided(b, m).Growths
+	if len(growths) == 0 || p.Snapshot.HoldOf(m) != nil {
 		return
 	}
+	g := growths[0]
 	if refused := p.recall(id).NotGrown; refused.Growth == g {
 		p.warn("DiskNotGrown", b.name, m, fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why))
 	}
@@ -48,12 +36,12 @@ func (p *planner) planGrowth(b *budget, m *provisionrv1.Machine) {
 // growthFailure returns why a machine's disk does not grow, or nil. It is a step that fails: it halts a rollout, and leaves the machine
 // in service.
 func (p *planner) growthFailure(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
-	g, ok := p.growth(b, m)
-	if !ok {
+	growths := p.decided(b, m).Growths
+	if len(growths) == 0 {
 		return nil
 	}
 	const step = provisionrv1.FailureKind_FAILURE_KIND_STEP
-	subject := "provider/" + m.GetSpec().GetProvider()
+	g, subject := growths[0], "provider/"+m.GetSpec().GetProvider()
 	if refused := p.recall(m.GetMetadata().GetName()).NotGrown; refused.Growth == g {
 		return &provisionrv1.Failure{
 			Kind: step, Subject: subject, Cause: fmt.Sprintf("disk %d does not grow to %d GiB: %s", g.Disk, g.Gib, refused.Why),

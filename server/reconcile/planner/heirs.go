@@ -8,7 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -25,33 +25,39 @@ func (s *slot) living() bool {
 	return false
 }
 
-// checkNeedsHeir sets s.noticed, s.outdated or s.returns if the slot's holder needs an heir.
-func (p *planner) checkNeedsHeir(b *budget, s *slot) {
-	if s.holder == nil {
+// decideSlot asks what becomes of a slot's holder.
+func (p *planner) decideSlot(b *budget, s *slot) {
+	m := s.holder
+	if m == nil {
 		return
 	}
-	if p.checkMoves(b, s); state.HoldsExclusives(b.pool, s.holder) && !s.moves || s.copies {
-		return
-	}
-	if notice := s.holder.GetStatus().GetNotice(); provider.TakesAway(notice) && b.safety.repair {
-		if at := notice.GetAt(); at == nil || s.reclaimed || p.due(at.AsTime().Add(-noticeAhead)) {
-			s.noticed = "the provider announces " + notice.GetKind()
+	s.Replacement = replacement.Decide(p.Snapshot, replacement.Slot{Pool: b.poolFor(p, m), Index: s.index, Old: m, New: s.heir, Now: p.now})
+	p.due(s.Until)
+	// An heir is kept even while its holder is unreachable.
+	phase := m.GetStatus().GetPhase()
+	waits := phase == ready || phase == degraded || phase == draining && s.Moves || s.heir != nil
+	if waits && (s.Moves || s.Surge > 0) {
+		s.outdated = s.Why
+		if s.Recovers && (phase != ready || s.heir != nil) {
+			s.outdated = s.Differs
 		}
 	}
-	if b.safety.maxSurge > 0 && !s.moves {
-		// Keep an existing heir even while its holder is unreachable.
-		if phase := s.holder.GetStatus().GetPhase(); phase == ready || phase == degraded || s.heir != nil {
-			s.outdated = p.outdated(b, s.holder)
-		}
+	s.returns = p.mayReturn(b, s)
+}
+
+// decided returns what becomes of any machine.
+func (p *planner) decided(b *budget, m *provisionrv1.Machine) replacement.Replacement {
+	if s := b.slots[m.GetSpec().GetIndex()]; m == s.holder {
+		return s.Replacement
 	}
-	s.returns = s.noticed == "" && p.mayReturn(b, s)
+	return replacement.Of(p.Snapshot, m, p.now)
 }
 
 // keepsName reports whether the holder keeps the slot until an heir is prepared: it is in service, or could recover by itself. A
 // reclaimed one does while it drains, because beforeLeaving may need its peers to know it. So does one that moves.
 func (s *slot) keepsName() bool {
 	phase := s.holder.GetStatus().GetPhase()
-	leaves := phase == failed || phase == terminating || phase == draining && !s.reclaimed && !s.moves
+	leaves := phase == failed || phase == terminating || phase == draining && !s.reclaimed && !s.Moves
 	return !leaves && s.holder.GetMetadata().GetDeleted() == nil
 }
 
@@ -69,11 +75,11 @@ func handOver(s *slot, reason string) Action {
 // planHeir plans the next step of a slot's heir.
 func (p *planner) planHeir(b *budget, s *slot) {
 	m, status := s.heir, s.heir.GetStatus()
-	if s.keepsName() && s.noticed == "" && s.outdated == "" && !s.returnsWithHeir() {
+	if s.keepsName() && s.Announced == "" && s.outdated == "" && !s.returnsWithHeir() {
 		p.move(m, p.exitPhase(b, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
-	if !s.keepsName() && s.living() && !s.copies {
+	if !s.keepsName() && s.living() && !s.copying() {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
 			why = "its machine was deleted"
@@ -88,7 +94,7 @@ func (p *planner) planHeir(b *budget, s *slot) {
 	case booting, joining:
 		p.planStartup(b, m)
 	case converging:
-		if s.moves {
+		if s.Moves {
 			p.planArrival(b, s)
 			return
 		}
@@ -143,7 +149,7 @@ func (b *budget) planHeirs(p *planner) {
 		surge += s.leaving
 		switch {
 		case s.heir == nil:
-		case s.noticed != "":
+		case s.Announced != "":
 			announced++
 			b.countReplacement(s.index)
 		default:
@@ -154,22 +160,22 @@ func (b *budget) planHeirs(p *planner) {
 	var movers []*slot
 	for _, s := range b.considered {
 		switch number := s.index; {
-		case s.heir == nil && s.noticed == "" && s.outdated == "":
-		case s.holder == nil || !s.keepsName():
+		case s.heir == nil && s.Announced == "" && s.outdated == "":
+		case s.holder == nil || !s.keepsName(), s.blocked():
 		case b.view.Slot(number).Hold != nil && !s.reclaimed:
-		case s.heir != nil && s.awaitsHeir(s.holder) && s.noticed == "":
+		case s.heir != nil && s.awaitsHeir(s.holder) && s.Announced == "":
 			b.promoteMover(p, s)
 		case s.heir != nil:
 			b.promoteHeir(p, s)
-		case s.noticed != "" && !s.reclaimed && announced > 0 && !b.view.Budget.MayReplace():
+		case s.Announced != "" && !s.reclaimed && announced > 0 && !b.view.Budget.MayReplace():
 			held++
-		case s.noticed != "":
+		case s.Announced != "":
 			announced++
 			b.countReplacement(number)
 			b.makeHeir(p, number)
-		case s.moves:
+		case s.Moves:
 			movers = append(movers, s)
-		case s.outdated != "" && surge < b.safety.maxSurge:
+		case s.outdated != "" && surge < s.Surge:
 			surge++
 			b.makeHeir(p, number)
 		}
@@ -198,8 +204,8 @@ func (b *budget) promoteHeir(p *planner, s *slot) {
 		return
 	}
 	switch {
-	case s.noticed != "":
-		p.handOver(s, s.noticed)
+	case s.Announced != "":
+		p.handOver(s, s.Announced)
 	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(b.pool) && !p.stopped(s.holder):
 		// A pause is how an operator keeps a silent machine.
 	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):

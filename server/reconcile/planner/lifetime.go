@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -28,10 +27,4 @@ func (p *planner) planExpiry(b *budget) {
 	case p.due(end.Add(-min(expiryWarning, spec.GetTtl().AsDuration()/4))):
 		p.warn("PoolExpiring", name, nil, fmt.Sprintf("pool %s is deleted at %s; to keep it, change or remove spec.ttl", name, state.Moment(end)))
 	}
-}
-
-// aged reports whether a machine is to be replaced because of its pool's machineTtl.
-func (p *planner) aged(b *budget, m *provisionrv1.Machine) bool {
-	end, ok := state.EndOfLife(b.pool, m)
-	return ok && !p.Snapshot.Paused(b.pool) && p.due(end)
 }

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -120,8 +120,8 @@ func (p *planner) beginLaunch(b *budget, m *provisionrv1.Machine) {
 		p.showObstacle(m, "the pool's firewall group cannot be created", Action{Op: EnsureFirewall, Provider: name, Pool: m.GetSpec().GetPool()})
 		return
 	}
-	if why := p.diskObstacle(m); why != "" {
-		p.showWaiting(m, why)
+	if block := replacement.By(p.Snapshot, m).Block; block.StopsLaunch() {
+		p.showWaiting(m, block.String())
 		return
 	}
 	if p.fallBack(b, m) {
@@ -154,36 +154,16 @@ func (p *planner) launch(b *budget, m *provisionrv1.Machine) {
 	})
 }
 
-// outdated returns why a machine must be replaced, or "": a user asked for it, it is too old, or its pool changed in a way that
-// cannot be applied in place.
-func (p *planner) outdated(b *budget, m *provisionrv1.Machine) string {
-	if why := m.GetStatus().GetReplace(); why != "" {
-		return why
-	}
-	if p.aged(b, m) {
-		return state.Aged
-	}
-	if m.GetSpec().GetPoolGeneration() == state.Wanted(b.pool, m) {
-		return ""
-	}
-	if pool := b.poolFor(p, m); !p.Snapshot.Recovers(pool, m) {
-		return p.Snapshot.Outdated(pool, m)
-	}
-	return ""
-}
+// outdated returns why a machine must be replaced, or "".
+func (p *planner) outdated(b *budget, m *provisionrv1.Machine) string { return p.decided(b, m).Why }
 
-// superseded is outdated for a machine that has not been launched. Recreating it costs nothing, so any change of hardware, image or
-// placement counts: the change may be what makes the launch possible.
+// superseded is outdated for a machine that has not been launched.
 func (p *planner) superseded(b *budget, m *provisionrv1.Machine) string {
-	next := b.successorGeneration(p, m)
-	if why := p.outdated(b, m); why != "" || m.GetSpec().GetPoolGeneration() == next {
-		return why
+	why, next := p.outdated(b, m), b.successorGeneration(p, m)
+	if why == "" && m.GetSpec().GetPoolGeneration() != next && replacement.Superseded(p.Snapshot, b.poolAt(p, next), m) {
+		return "the pool was changed before it was launched"
 	}
-	wanted, made := state.At(b.poolAt(p, next), m.GetSpec().GetProvider()).GetSpec(), m.GetSpec()
-	if proto.Equal(wanted.GetHardware(), made.GetHardware()) && proto.Equal(wanted.GetImage(), made.GetImage()) && proto.Equal(wanted.GetPlacement(), made.GetPlacement()) {
-		return ""
-	}
-	return "the pool was changed before it was launched"
+	return why
 }
 
 // planStartup moves a launched machine through booting, joining and converging to ready.
@@ -208,7 +188,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		return
 	}
 	var d diagnosis
-	if status.GetPhase() == converging && p.heirs[id] && b.slots[m.GetSpec().GetIndex()].moves {
+	if status.GetPhase() == converging && p.heirs[id] && b.slots[m.GetSpec().GetIndex()].Moves {
 		d = p.diagnoseHeir(b, m)
 	}
 	if status.GetPhase() == converging && !p.heirs[id] {
@@ -240,7 +220,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	if p.passed(status.GetDeadline()) {
 		switch {
 		case p.extendAfterRestore(m):
-		case state.Served(m), status.GetPhase() == converging && p.Snapshot.Recovers(b.poolFor(p, m), m):
+		case state.Served(m), status.GetPhase() == converging && p.decided(b, m).Recovers:
 			// It may hold data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(b, m), p.now)
 			d.failure.Next = "the agent keeps trying"
@@ -329,7 +309,7 @@ func (p *planner) markReady(b *budget, m *provisionrv1.Machine, reason string) {
 
 // provesGeneration reports whether a machine whose proofs hold has just proven its target generation.
 func (p *planner) provesGeneration(b *budget, m *provisionrv1.Machine) bool {
-	return p.behind(b, m) && p.converged(m) && !p.grows(b, m) && !b.watching(p, m)
+	return p.behind(b, m) && p.converged(m) && len(p.decided(b, m).Growths) == 0 && !b.watching(p, m)
 }
 
 // planServing moves a ready or degraded machine to the phase that its proofs and its session call for.

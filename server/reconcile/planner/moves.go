@@ -10,20 +10,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// relocation is what a plan has found about a slot that moves to another place. Its holder goes only once an heir there can take over:
-//
-//	plain pool        the heir serves beside it, and gets the name in the turn; then the holder drains
-//	drain workflow    the heir serves beside it; in the turn the holder drains under its name, and then the heir gets that
-//	[state.StandsBy]  in the turn the holder drains and stops its services; then the heir gets the name and starts them
+// relocation is how far a slot has got in the [replacement.Order] of its move.
 type relocation struct {
-	// moves is set if the slot has or needs an heir in another place. surge is the pool's limit for making one.
-	moves bool
-	surge int
-	// copies is set if the heir is of no use without the holder's data.
-	copies bool
 	// drained is set if the holder has drained under its name.
 	drained bool
 	// cleared is set if nothing but a turn keeps the heir from its next step. Otherwise doing may say what it has yet to do.
@@ -31,28 +23,9 @@ type relocation struct {
 	doing   string
 }
 
-// checkMoves sets s.moves, and then s.outdated if the holder is in a state to wait for an heir.
-func (p *planner) checkMoves(b *budget, s *slot) {
-	m := s.holder
-	if m.GetSpec().GetPoolGeneration() != state.Wanted(b.pool, m) && !state.Spent(b.pool, m) {
-		if pool := b.poolFor(p, m); p.Snapshot.Misplaced(pool, m) != "" {
-			s.surge = state.MoveSurge(pool, m)
-		}
-	}
-	s.copies = p.Snapshot.Copies(m.GetSpec(), s.heir.GetSpec())
-	s.moves = s.surge > 0 || s.heir != nil && state.PlaceOf(s.heir) != state.PlaceOf(m)
-	phase := m.GetStatus().GetPhase()
-	if s.moves && (phase == ready || phase == degraded || phase == draining || s.heir != nil) {
-		s.outdated = p.outdated(b, m)
-		if pool := b.poolFor(p, m); s.outdated == "" && (phase != ready || s.heir != nil) && p.Snapshot.Recovers(pool, m) {
-			s.outdated = p.Snapshot.Misplaced(pool, m)
-		}
-	}
-}
-
 // awaitsHeir reports whether a machine is a holder that stays until an heir in another place takes over.
 func (s *slot) awaitsHeir(m *provisionrv1.Machine) bool {
-	return m == s.holder && s.moves && s.outdated != ""
+	return m == s.holder && s.Moves && s.outdated != ""
 }
 
 // planArrival plans an heir in another place that is converging, and shows in its status what keeps it from taking over. Once it is
@@ -89,7 +62,7 @@ func (p *planner) servicesStopped(b *budget, s *slot) bool {
 	if agent := status.GetAgent(); agent.GetConverged() && agent.GetDesiredHash() == p.DesiredHash(s.holder.GetMetadata().GetName()) {
 		return true
 	}
-	return !s.copies && p.due(status.GetStandby().AsTime().Add(leaveWithin(b.pool.GetSpec().GetRollout())))
+	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(b.pool.GetSpec().GetRollout())))
 }
 
 // promoteMover plans the next step towards a prepared heir in another place. If that needs a turn, it only sets s.cleared.
@@ -105,7 +78,7 @@ func (b *budget) promoteMover(p *planner, s *slot) {
 	if s.doing = p.copyObstacle(b, s); s.doing != "" {
 		return
 	}
-	if phase == draining && !standsBy && s.heir.GetStatus().GetStandby() != nil {
+	if phase == draining && !standsBy && s.Order == replacement.StopThenRename {
 		set := stay(s.holder)
 		set.StandBy = true
 		p.add(Action{Op: Move, Machine: set.GetId(), Phase: set})
@@ -119,9 +92,8 @@ func (b *budget) promoteMover(p *planner, s *slot) {
 }
 
 // moveTurn returns the turn that a holder needs when its heir is cleared.
-func (b *budget) moveTurn(p *planner, s *slot) change.Want {
-	othersServe := b.members > 1 && b.safety.maxUnavailable > 0
-	if s.heir.GetStatus().GetStandby() != nil || othersServe && len(p.Snapshot.BeforeLeaving(b.name)) > 0 {
+func (s *slot) moveTurn() change.Want {
+	if s.Order != replacement.RenameThenDrain {
 		return change.Want{Kind: change.Replace, Reason: s.outdated}
 	}
 	return change.Want{Kind: change.HandOver, Reason: s.outdated}
@@ -160,7 +132,7 @@ func (b *budget) makeMovers(p *planner, slots []*slot, surge int) {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
 			case braked && s.holder.GetStatus().GetPhase() != draining:
-			case serves(s) && (surge >= s.surge || !r.KnowsLast()), !serves(s) && repairs >= max(1, b.safety.maxUnavailable):
+			case serves(s) && (surge >= s.Surge || !r.KnowsLast()), !serves(s) && repairs >= max(1, b.safety.maxUnavailable):
 			case !b.hasRoom(p, s, wanted):
 				b.crowded = cmp.Or(b.crowded, s)
 			case serves(s):
@@ -181,7 +153,7 @@ func (b *budget) describeMove(p *planner, s *slot, out *change.Slot) {
 			out.Remains = fmt.Sprintf("machine %s at %s is %s", m.GetMetadata().GetName(), state.PlaceOf(m), state.PhaseName(m.GetStatus().GetPhase()))
 		}
 	}
-	if s.row.GetDisksWith() != nil && s.holder != nil && p.Snapshot.Recovers(b.poolFor(p, s.holder), s.holder) {
+	if s.Recovers {
 		out.Failure = nil // What fails in a place that the generation has left says nothing about it.
 	}
 	if !s.awaitsHeir(s.holder) {
@@ -231,8 +203,7 @@ func (b *budget) blameRoom(p *planner, slots []change.Slot) {
 	if b.crowded == nil {
 		return
 	}
-	pool := b.poolFor(p, b.crowded.holder)
-	pool = state.At(pool, p.Snapshot.ProviderOfNext(pool, b.crowded.row))
+	pool := state.At(b.poolFor(p, b.crowded.holder), b.crowded.To.GetProvider())
 	if i := slices.IndexFunc(slots, func(s change.Slot) bool { return s.Index == b.crowded.index }); i >= 0 {
 		slots[i].Move = &change.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: b.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
 	}
@@ -241,10 +212,10 @@ func (b *budget) blameRoom(p *planner, slots []change.Slot) {
 // successorGeneration returns the generation that a machine which has not come up would be made again with.
 func (b *budget) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
 	switch s := b.slots[m.GetSpec().GetIndex()]; {
-	case m == s.heir && s.moves:
+	case m == s.heir && s.Moves:
 		return state.Wanted(b.pool, s.holder)
-	case p.Snapshot.Recovers(b.poolFor(p, m), m):
+	case p.decided(b, m).Recovers:
 		return m.GetSpec().GetPoolGeneration()
 	}
-	return b.generationOf(m.GetSpec().GetIndex())
+	return b.generationOf(p, m.GetSpec().GetIndex())
 }

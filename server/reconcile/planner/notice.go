@@ -3,17 +3,14 @@ package planner
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// noticeAhead is how long before its announced end a machine gets an heir.
-const noticeAhead = 10 * time.Minute
 
 // recordNotice plans to record or clear the provider's notice for a machine.
 func (p *planner) recordNotice(m *provisionrv1.Machine) {
@@ -40,7 +37,7 @@ func sameNotice(listed, recorded *provisionrv1.Notice) bool {
 func (p *planner) noticeWarning(b *budget, m *provisionrv1.Machine) *provisionrv1.Failure {
 	notice, from := m.GetStatus().GetNotice(), "now"
 	if at := notice.GetAt(); at != nil {
-		from = "at " + state.Moment(at.AsTime().Add(-noticeAhead))
+		from = "at " + state.Moment(at.AsTime().Add(-replacement.NoticeAhead))
 	}
 	switch {
 	case !provider.TakesAway(notice):
@@ -49,8 +46,8 @@ func (p *planner) noticeWarning(b *budget, m *provisionrv1.Machine) *provisionrv
 		return noticeFailure(m, "the provider takes the machine away, and safety.repairDisabled prevents its replacement")
 	case p.reclaimed(m):
 		return noticeFailure(m, "its pool has no other machine, so it serves until one is ready or it is time to drain; its data is lost")
-	case state.HoldsExclusives(b.pool, m):
-		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost, except on kept disks")
+	case p.decided(b, m).Exclusive:
+		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.decided(b, m).Exceptions())
 	}
 	return noticeFailure(m, fmt.Sprintf("its replacement starts %s; its data is lost", from))
 }

@@ -32,7 +32,7 @@ const (
 
 // safety is a pool's Safety with its defaults.
 type safety struct {
-	maxUnavailable, maxSurge                    int
+	maxUnavailable                              int
 	repair                                      bool
 	silentAfter, bootDeadline, convergeDeadline time.Duration
 }
@@ -43,7 +43,6 @@ func safetyOf(p *provisionrv1.Pool) safety {
 		maxUnavailable: state.MaxUnavailable(p), repair: !s.GetRepairDisabled(), silentAfter: defaultSilentAfter,
 		bootDeadline: defaultBootDeadline, convergeDeadline: defaultConvergeDeadline,
 	}
-	out.maxSurge = int(s.GetMaxSurge())
 	if s.GetSilentAfter() != nil {
 		out.silentAfter = s.GetSilentAfter().AsDuration()
 	}

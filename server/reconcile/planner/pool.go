@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -99,13 +100,13 @@ func (p *planner) beginRound(b *budget) {
 	b.round = round{considered: b.ordered, watched: map[string]time.Time{}, room: map[roomKey]bool{}}
 	slices.SortFunc(b.stale, byIndex)
 	for _, s := range b.stale {
-		s.noticed, s.outdated, s.prepared, s.restless, s.wake = "", "", false, false, time.Time{}
+		s.Replacement, s.outdated, s.prepared, s.restless, s.wake = replacement.Replacement{}, "", false, false, time.Time{}
 		s.reclaimed, s.returns, s.relocation = p.reclaimed(s.holder), false, relocation{}
 		if !s.member {
 			b.countLeavers(s)
 			continue
 		}
-		p.planning(s, func() { p.checkNeedsHeir(b, s) })
+		p.planning(s, func() { p.decideSlot(b, s) })
 		if view := b.view.Slot(s.index); view.Ready && view.Turn == nil && p.recall(view.Holder.GetMetadata().GetName()).MayInterrupt {
 			view.Interrupting = true
 			b.view.Set(view)
@@ -155,10 +156,15 @@ func (p *planner) planFreeSlots(b *budget) {
 		if !s.member || s.row == nil || s.row.GetHolder() != "" {
 			continue
 		}
-		if generation := b.generationOf(s.index); b.hasRoom(p, s, generation) {
+		if generation := b.generationOf(p, s.index); b.hasRoom(p, s, generation) {
 			p.add(Action{Op: Create, Pool: b.name, Index: s.index, Generation: generation})
 		}
 	}
+}
+
+// refill decides on a slot that gets its next machine from a generation.
+func (b *budget) refill(p *planner, s *slot, generation uint64) replacement.Replacement {
+	return replacement.Decide(p.Snapshot, replacement.Slot{Pool: b.poolAt(p, generation), Index: s.index})
 }
 
 // roomKey identifies the place that a generation has at a provider.
@@ -169,10 +175,9 @@ type roomKey struct {
 
 // hasRoom is [planner.hasRoom] for the place of a slot's next machine, asked once in a plan.
 func (b *budget) hasRoom(p *planner, s *slot, generation uint64) bool {
-	pool := b.poolAt(p, generation)
-	key := roomKey{generation, p.Snapshot.ProviderOfNext(pool, s.row)}
+	key := roomKey{generation, b.refill(p, s, generation).To.GetProvider()}
 	if _, asked := b.room[key]; !asked {
-		b.room[key] = p.hasRoom(state.At(pool, key.provider))
+		b.room[key] = p.hasRoom(state.At(b.poolAt(p, generation), key.provider))
 	}
 	return b.room[key]
 }

@@ -7,8 +7,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
-	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/replacement"
 )
 
 const (
@@ -17,9 +16,8 @@ const (
 	reclaimSlack = 10 * time.Second
 )
 
-// reclaimed reports whether the provider is about to take a spot machine away. m may be nil.
 func (p *planner) reclaimed(m *provisionrv1.Machine) bool {
-	return provider.Reclaims(m.GetStatus().GetNotice()) && p.Snapshot.FeatureLevel() >= state.LevelReclaims
+	return replacement.Reclaimed(p.Snapshot, m)
 }
 
 // planReclaim plans to take a reclaimed machine out of service, and reports whether it did. The cloud does not wait, so neither does
@@ -40,7 +38,7 @@ func (p *planner) planReclaim(b *budget, m *provisionrv1.Machine) bool {
 		return false
 	default:
 		set := SetPhase(m, draining, reclaimedReason, time.Time{})
-		set.Failure = noticeFailure(m, describeReclaim(b, m))
+		set.Failure = noticeFailure(m, p.describeReclaim(b, m))
 		set.Failure.Since = timestamppb.New(p.now)
 		p.add(Action{Op: Move, Machine: m.GetMetadata().GetName(), Phase: set})
 	}
@@ -54,7 +52,7 @@ func (p *planner) servesToTheLast(b *budget, m *provisionrv1.Machine) bool {
 	switch {
 	case end == nil, !b.undisturbed(m), p.stopped(m):
 		return false
-	case state.HoldsExclusives(b.pool, m), b.pool.GetSpec().GetJobs() != nil, b.hasLastingServer(p):
+	case p.decided(b, m).Exclusive, b.pool.GetSpec().GetJobs() != nil, b.hasLastingServer(p):
 		return false
 	}
 	needs := p.cacheTime(m)
@@ -107,7 +105,7 @@ func (p *planner) drainReclaimed(b *budget, m *provisionrv1.Machine) {
 
 // answersToItsName reports whether clients of a slot's own name may still come to a reclaimed machine, which keeps nothing from its heir.
 func (p *planner) answersToItsName(b *budget, s *slot, m *provisionrv1.Machine) bool {
-	if s.holder == nil || state.HoldsExclusives(b.pool, m) {
+	if s.holder == nil || p.decided(b, m).Exclusive {
 		return false
 	}
 	next := s.holder.GetStatus()
@@ -115,13 +113,13 @@ func (p *planner) answersToItsName(b *budget, s *slot, m *provisionrv1.Machine) 
 }
 
 // describeReclaim says what happens to a machine that drains because it is reclaimed.
-func describeReclaim(b *budget, m *provisionrv1.Machine) string {
+func (p *planner) describeReclaim(b *budget, m *provisionrv1.Machine) string {
 	switch {
 	case !b.safety.repair:
 		return "safety.repairDisabled prevents its replacement, even once the provider has taken it away; " +
 			"`provisionr delete machine " + m.GetMetadata().GetName() + "` replaces it"
-	case state.HoldsExclusives(b.pool, m):
-		return "it is deleted once it has drained, and then its replacement starts; its data is lost, except on kept disks"
+	case p.decided(b, m).Exclusive:
+		return "it is deleted once it has drained, and then its replacement starts; its data is lost" + p.decided(b, m).Exceptions()
 	}
 	return "it is replaced while it drains; its data is lost"
 }

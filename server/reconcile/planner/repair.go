@@ -136,10 +136,7 @@ func (p *planner) planRepair(b *budget, m *provisionrv1.Machine, r repair) {
 
 // describeRepair says when what happens to a silent machine, what is lost, and how to prevent it.
 func (p *planner) describeRepair(b *budget, m *provisionrv1.Machine, r repair) string {
-	loss := "everything on its disks is lost"
-	if len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
-		loss += ", except on kept disks"
-	}
+	loss := "everything on its disks is lost" + p.decided(b, m).Exceptions()
 	restart, at := m.GetStatus().GetRestart(), state.Moment(r.at)
 	step, hold := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
 	if restart != nil {

@@ -29,7 +29,7 @@ func (p *planner) looksAround(b *budget, s *slot) bool {
 	switch pruned := p.recall(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
 	case known && !seen.Connected: // It depends on the silence of others.
-	case status.GetReboot() != nil, s.noticed != "", s.reclaimed, !b.watched[id].IsZero(), b.harmOfOldAgent(p, m) != "":
+	case status.GetReboot() != nil, s.Announced != "", s.reclaimed, !b.watched[id].IsZero(), b.harmOfOldAgent(p, m) != "":
 	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
 	case TakesJobs(b.pool, m) && s.rollout.Want.Kind != change.Nothing: // It waits for a survey.
 	default:

@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -23,9 +24,10 @@ type slot struct {
 	holder, heir *provisionrv1.Machine
 	// leaving counts a member slot's earlier machines that still exist.
 	leaving int
-	// noticed and outdated are the reasons why the holder needs an heir.
-	noticed, outdated string
-	// reclaimed is set if the holder is [planner.reclaimed], and returns if it [planner.mayReturn] and has no other need of an heir.
+	// Replacement is what was decided for the holder. outdated is its reason, if the holder is in a state to wait for an heir.
+	replacement.Replacement
+	outdated string
+	// reclaimed is set if the holder is [replacement.Reclaimed], and returns if it [planner.mayReturn].
 	reclaimed, returns bool
 	// prepared is set if the heir has nothing left to prove but the name.
 	prepared bool
@@ -54,6 +56,12 @@ type witness struct {
 }
 
 func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
+
+// copying reports whether the slot has an heir that is of no use without the holder's data.
+func (s *slot) copying() bool { return s.heir != nil && s.Copies }
+
+// blocked reports whether the holder should be replaced, but its data could not follow.
+func (s *slot) blocked() bool { return s.Cause != replacement.None && s.Block.Ambiguous() }
 
 // failures counts the slot's machines that failed to come up with a generation.
 func (s *slot) failures(generation uint64) (n int) {

@@ -63,7 +63,7 @@ func (b *budget) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
 	if agent == nil || agent.GetLevel() >= p.Snapshot.FeatureLevel() {
 		return false
 	}
-	if agent.GetLevel() < state.LevelGrowth && p.grows(b, m) {
+	if agent.GetLevel() < state.LevelGrowth && len(p.decided(b, m).Growths) > 0 {
 		return true
 	}
 	if _, known := b.agentLevels[wanted]; !known {

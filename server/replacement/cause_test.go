@@ -1,12 +1,13 @@
-package state
+package replacement
 
 import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-func TestOutdated(t *testing.T) {
+func TestWhatNeedsANewMachine(t *testing.T) {
 	for name, test := range map[string]struct {
 		pool    *provisionrv1.PoolSpec
 		machine *provisionrv1.MachineSpec
@@ -27,8 +28,10 @@ func TestOutdated(t *testing.T) {
 		"operating system":   {&provisionrv1.PoolSpec{Os: &provisionrv1.OperatingSystem{Release: "13"}}, &provisionrv1.MachineSpec{}, "the pool has another operating system"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test.machine.Provider = DefaultProvider
-			if got := New().Read().Outdated(&provisionrv1.Pool{Spec: test.pool}, &provisionrv1.Machine{Spec: test.machine}); got != test.want {
+			test.machine.Provider = state.DefaultProvider
+			pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Generation: 2}, Spec: test.pool}
+			old := &provisionrv1.Machine{Spec: test.machine, Status: &provisionrv1.MachineStatus{ProvenGeneration: 1}}
+			if got := Decide(state.New().Read(), Slot{Pool: pool, Old: old}).Why; got != test.want {
 				t.Errorf("%q, want %q", got, test.want)
 			}
 		})

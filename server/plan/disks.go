@@ -1,0 +1,66 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/implied"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// describeDisks says which kept disks of a slot do not simply go on as they are.
+func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+	soon := o.stays && (o.machine == nil || o.Differs != "")
+	switch news := soon || o.To.GetProvider() != o.was.To.GetProvider(); {
+	case o.Block != nil && (news || o.was.Block == nil):
+		say(&c.Warnings, "the next machine of SLOTS has to wait: %s", o.Block)
+	case o.Via != nil && news:
+		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
+	}
+	for _, d := range o.Disks {
+		changes := !slices.Contains(o.was.Disks, d)
+		lose := func(kind LossKind, at, format string) {
+			if say(&c.Losses, format, d, at); changes {
+				r.lose(kind, c.Name, fmt.Sprint(o.slot, d))
+			}
+		}
+		switch {
+		case d.Number == 0, o.Block != nil:
+		case d.Fate == replacement.LeftBehind && (soon || changes):
+			lose(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
+		case d.Fate == replacement.Returns && (soon || changes):
+			lose(DiskReturned, o.To.GetProvider(),
+				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
+		case d.Fate == replacement.Deleted && o.stays && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
+			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
+		case d.Fate == replacement.Reattached && losesLabel(pool, d):
+			say(&c.Warnings, "kept %s of SLOTS is known by its label: for the new path, write `label: %s`", d, implied.Label(d.Path))
+		}
+		o.describeSize(d, say, c)
+	}
+}
+
+// losesLabel reports whether a pool gives a disk another path, from which another label would follow.
+func losesLabel(pool *provisionrv1.Pool, d replacement.Disk) bool {
+	return d.Path != "" && slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool {
+		return f.GetDisk() == d.Number && f.GetPath() != d.Path && f.GetLabel() == ""
+	})
+}
+
+// describeSize says what comes of a size that differs from that of a kept disk.
+func (o outcome) describeSize(d replacement.Disk, say sayer, c *provisionrv1.Change) {
+	has, wanted := state.DiskGib(o.machine, d.Number), state.SizeOf(o.To, cmp.Or(d.Onto, d.Number))
+	switch resized := wanted != state.SizeOf(o.was.To, d.Number); {
+	case !o.stays:
+	case d.Fate == replacement.Copied && has > wanted:
+		say(&c.Warnings, "disk %d of SLOTS is copied from %d GiB onto %d GiB: if the data does not fit, the copy fails and the old machine "+
+			"stays; set sizeGib to %[2]d to be sure", d.Number, has, wanted)
+	case resized && slices.Contains(o.Growths, replacement.Growth{Disk: d.Number, Gib: wanted}):
+		say(&c.Outlook, "disk %d grows in place to %d GiB on SLOTS, and cannot shrink again", d.Number, wanted)
+	case resized && d.Fate == replacement.Reattached && has > wanted:
+		say(&c.Warnings, "disk %d stays larger than %d GiB on SLOTS: a kept disk never shrinks", d.Number, wanted)
+	}
+}
