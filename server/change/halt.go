@@ -18,6 +18,8 @@ const (
 	lastsFor = 45 * time.Second
 	// defaultWatch is Nomad's default min_healthy_time.
 	defaultWatch = 10 * time.Second
+
+	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
 )
 
 // Watch returns how long a machine of a first wave must stay proven after it has started a service, before its generation counts as
@@ -41,7 +43,7 @@ func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
 // has recovered.
 func (w *planner) haltOnFailure() bool {
 	if w.Halted != "" {
-		if slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed && s.AtRest && s.Proven == w.Generation }) {
+		if w.recovered() {
 			w.step(Step{Op: Resume})
 		}
 		return false
@@ -66,6 +68,10 @@ func (w *planner) haltOnFailure() bool {
 		if len(w.Secrets) > 0 {
 			why = fmt.Sprintf("secret %s changed, and %s", strings.Join(w.Secrets, " and secret "), why)
 		}
+		if failure.GetKind() == silent && w.triedAgain(s) {
+			// Without the failure, the halt outlasts the machine. A generation that kills machines would otherwise go on for ever.
+			why, failure = why+"; that was a new machine, so the rollout does not try again by itself", nil
+		}
 		op := Halt
 		if w.Undo {
 			op = Undo
@@ -74,6 +80,21 @@ func (w *planner) haltOnFailure() bool {
 		return true
 	}
 	return false
+}
+
+// recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
+func (w *planner) recovered() bool {
+	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed })
+	if i < 0 {
+		return w.FellSilent
+	}
+	s := w.Slots[i]
+	return s.AtRest && s.Proven == w.Generation || w.FellSilent && s.Ready && s.Turn == nil
+}
+
+// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine since it began.
+func (w *planner) triedAgain(s Slot) bool {
+	return w.Since.After(w.Committed) && s.Holder.GetMetadata().GetCreated().AsTime().After(w.Committed)
 }
 
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
@@ -96,7 +117,7 @@ func (s Slot) blamesGeneration() bool {
 	switch s.Failure.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		return false
-	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
+	case silent:
 		return s.Turn != nil
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
 		return true // An agent that cannot run a generation reports that under the one before.

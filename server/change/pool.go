@@ -26,8 +26,11 @@ type Pool struct {
 	Policy         *provisionrv1.RolloutPolicy
 	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
 	Halted, Paused string
-	// Failed is the slot whose machine halted it.
-	Failed string
+	// Failed is the slot whose machine halted it. FellSilent is set if it did so by that, which may have nothing to do with the generation.
+	Failed     string
+	FellSilent bool
+	// Committed is when Generation was.
+	Committed time.Time
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
 	// EverProven is set if an earlier generation was.
@@ -56,6 +59,7 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
 		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
+		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
 		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,

@@ -1,0 +1,34 @@
+package change_test
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
+	for died, want := range map[bool]string{true: "resume", false: ""} {
+		p := whole(3)
+		p.Halted, p.Failed, p.FellSilent = "zk-1 was not proven", "zk-1", died
+		if got := steps(p.Plan(now)); got != want {
+			t.Errorf("died: %t: got %q, want %q", died, got, want)
+		}
+	}
+}
+
+func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
+	for age, retries := range map[time.Duration]bool{3 * time.Hour: true, time.Hour: false} {
+		p := whole(3)
+		p.Committed, p.Since = now.Add(-2*time.Hour), now.Add(-time.Hour)
+		s := &p.Slots[0]
+		s.Wanted, s.Behind = 2, p.Since
+		s.Holder = &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Created: timestamppb.New(now.Add(-age))}}
+		fail(s, provisionrv1.FailureKind_FAILURE_KIND_SILENT, "the agent is silent", p.Since)
+		if plan := p.Plan(now); steps(plan) != "halt" || (plan.Steps[0].Failure != nil) != retries {
+			t.Errorf("a machine of %s: got %+v", age, plan.Steps)
+		}
+	}
+}
