@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/why"
@@ -16,5 +17,5 @@ func (s *machineService) ExplainMachine(ctx context.Context, req *provisionrv1.G
 	if m == nil {
 		return nil, notFound("machine", req.Name)
 	}
-	return why.Machine(snapshot, m), nil
+	return why.Machine(snapshot, m, time.Now()), nil
 }

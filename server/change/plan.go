@@ -89,6 +89,9 @@ func (w *planner) healthy(after time.Time) bool {
 	}
 	known := w.Health.At.After(after) && !w.due(w.Health.At.Add(fresh+w.Health.Took))
 	if w.Health.Why != "" {
+		if w.Wait.GetKind() == forApproval {
+			w.Wait = nil // The pool's record shows a missing approval too, but only the leader knows of the checks.
+		}
 		w.waits(forChecks, "", "%s", w.Health.Why)
 	} else if known {
 		return true
@@ -143,13 +146,14 @@ func (w *planner) grantTurns() {
 			// It already counts as unavailable.
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
-		case s.Ready && s.Move != nil && s.Want.Kind != InPlace:
+		case s.Ready && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
 			moving = append(moving, s)
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
 			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
+		case s.Ready && w.Halted != "" && !s.Want.PassesHalt:
 		case s.Ready:
 			ready = append(ready, s)
-		case w.Withholds(s.Slot):
+		case w.Withholds(s.Slot) && (w.Paused != "" || !s.Want.PassesHalt):
 		case w.budget.MayRepair():
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}
@@ -176,7 +180,7 @@ func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 }
 
 // mayInterrupt reports whether one more ready machine may be interrupted now.
-func (w *planner) mayInterrupt() bool { return w.Halted == "" && w.mayBegin(w.budget.MayInterrupt()) }
+func (w *planner) mayInterrupt() bool { return w.mayBegin(w.budget.MayInterrupt()) }
 
 // mayBegin reports whether a ready machine may have a turn now, if no halt applies to it. room says whether the budget allows it.
 func (w *planner) mayBegin(room bool) bool {

@@ -115,6 +115,8 @@ func (s Slot) away() bool { return s.Interrupting || s.Leaving }
 type Want struct {
 	Kind   Kind
 	Reason string
+	// PassesHalt is set if a run wants it, unless [HaltKeeps] the machine.
+	PassesHalt bool
 }
 
 // Kind of an interruption.

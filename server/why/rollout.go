@@ -114,6 +114,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		e.back = snapshot.RollbackTarget(p).GetGeneration()
 	}
 	e.explain()
+	addRuns(out, snapshot, now)
 	if i := slices.IndexFunc(out.Machines, needsHelp); i >= 0 {
 		e.remedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
 	}

@@ -22,7 +22,7 @@ const (
 )
 
 // Machine explains a machine of the snapshot.
-func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineExplanation {
+func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisionrv1.MachineExplanation {
 	m = s.WithHold(m)
 	steps := slices.Concat(history(s, m), proofs(s, m), failures(m))
 	if extra := len(steps) - maxSteps; extra > 0 {
@@ -30,10 +30,15 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.MachineEx
 			Stage: "event", Text: fmt.Sprintf("%d steps are left out: see `provisionr events --machine %s`", extra+1, m.GetMetadata().GetName()),
 		})
 	}
-	return &provisionrv1.MachineExplanation{
+	out := &provisionrv1.MachineExplanation{
 		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(s, m), Steps: steps, Remedies: remedies(s, m),
 		Version: s.Version(),
 	}
+	waits := TurnWaits{Snapshot: s, Now: now}
+	if line := waits.describe(s.Works()[out.Id], &out.Remedies); line != "" {
+		out.Summary += "; " + line
+	}
+	return out
 }
 
 func summary(s *state.Snapshot, m *provisionrv1.Machine) string {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -52,7 +53,7 @@ func TestWholeChain(t *testing.T) {
 	}
 	tx.Put(&provisionrv1.Proof{Machine: "m-new", Observer: "m-peer", Assumption: "dns", State: provisionrv1.ProofState_PROOF_STATE_FAILED, Expected: "A", Found: "B"})
 
-	r := Machine(&tx.Snapshot, degraded())
+	r := Machine(&tx.Snapshot, degraded(), time.Time{})
 	var got []string
 	for _, s := range r.Steps {
 		got = append(got, fmt.Sprintf("%d %s [%s] %s", s.Index, s.Stage, s.By, s.Text))
@@ -79,7 +80,7 @@ func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
 	for i := range int64(500) {
 		record(tx, 10+i, "DriftRepaired", "m-new", nil)
 	}
-	steps := Machine(&tx.Snapshot, degraded()).Steps
+	steps := Machine(&tx.Snapshot, degraded(), time.Time{}).Steps
 	if len(steps) != maxSteps || !strings.Contains(steps[0].Text, "events have expired") || steps[1].Stage != "launch" ||
 		!strings.HasPrefix(steps[firstSteps].Text, "303 steps are left out") || steps[maxSteps-1].Index != 509 {
 		t.Errorf("%d steps: %v", len(steps), steps)
@@ -90,7 +91,7 @@ func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
 	m := degraded()
 	m.Status.Phase, m.Status.Deadline = provisionrv1.Phase_PHASE_UNREACHABLE, at(9)
 	var got []string
-	for _, r := range Machine(state.New().Read(), m).Remedies {
+	for _, r := range Machine(state.New().Read(), m, time.Time{}).Remedies {
 		got = append(got, strings.Fields(r.Command)[1])
 	}
 	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "delete"}, got); diff != "" {

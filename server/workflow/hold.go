@@ -38,14 +38,6 @@ func (w *wavePlanner) outwaitHolds() {
 	}
 }
 
-// heldLast moves the machines that a person holds to the end, so that waves go around them for as long as they can.
-func (w *wavePlanner) heldLast(machines []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
-	held := func(m *provisionrv1.MachineRun) bool {
-		return w.snapshot.Machine(m.GetId()).GetStatus().GetHold() != nil
-	}
-	return append(filter(machines, func(m *provisionrv1.MachineRun) bool { return !held(m) }), filter(machines, held)...)
-}
-
 // undoOf returns a machine's part in an undo. One that was left half done counts as started: it keeps its hold and goes first, since the
 // others may get no turn while it is down.
 func (p *planner) undoOf(m *provisionrv1.MachineRun) *provisionrv1.MachineRun {

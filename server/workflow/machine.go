@@ -126,7 +126,7 @@ func (p *machinePlanner) advance() {
 func (p *machinePlanner) queue() {
 	reason := ""
 	if p.inTurns() {
-		reason = fmt.Sprintf("for its turn: see `provisionr rollout status %s`", p.record.GetSpec().GetPool())
+		reason = cmp.Or(p.turnWait(), forTurn)
 	}
 	p.set(runstate.Waiting, reason)
 }
@@ -148,6 +148,8 @@ func (p *machinePlanner) advanceIdle() {
 		p.setReason("for run " + holder + " to finish with the machine")
 	case !p.inTurns() || p.hasTurn():
 		p.start(0)
+	default:
+		p.setReason(cmp.Or(p.turnWait(), forTurn))
 	}
 }
 
@@ -249,7 +251,7 @@ func (p *machinePlanner) advanceReboot() {
 	status := p.record.GetStatus()
 	rebooted := status.GetAgent().GetBootId() != p.m.GetBootId()
 	if rebooted || status.GetReboot() != nil || state.NeedsReboot(p.current(), p.record) {
-		p.until(rebooted && status.GetReboot() == nil && p.ready(), "rebooting")
+		p.until(rebooted && status.GetReboot() == nil && p.ready(), p.unlessHeld("rebooting"))
 		return
 	}
 	// The facts may predate the previous step. Only a fresh report shows that no reboot is needed.
@@ -263,7 +265,7 @@ func (p *machinePlanner) advanceReplace() {
 		p.succeed()
 		return
 	}
-	p.until(false, "being replaced")
+	p.until(false, p.unlessHeld("being replaced"))
 }
 
 func (p *machinePlanner) advanceRemove() {

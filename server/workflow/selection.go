@@ -55,7 +55,32 @@ func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error
 		id := p.snapshot.MachineNamed(name).GetMetadata().GetName()
 		machines = append(machines, &provisionrv1.MachineRun{Id: id, Name: name, State: runstate.Pending, Attempt: 1})
 	}
+	if err == nil {
+		p.warnOfLeftOut(p.spec().GetMachines(), names)
+	}
 	return machines, err
+}
+
+// warnOfLeftOut names the members of a step's pools that are not among its machines, unless the step asks for a state.
+func (p *planner) warnOfLeftOut(work *provisionrv1.MachineWork, names []string) {
+	r := p.renderer(nil)
+	name, role := r.text(work.GetPool()), r.text(work.GetRole())
+	if work.GetState() != "" || name == "" && role == "" && len(work.GetLabels()) == 0 {
+		return
+	}
+	pools, _ := p.snapshot.SelectPools(name, role, work.GetLabels()) // See checkEmpty.
+	names = slices.Sorted(slices.Values(names))
+	var left []string
+	for _, pool := range pools {
+		for slot := range p.snapshot.SlotsOf(pool.GetMetadata().GetName()) {
+			if _, selected := slices.BinarySearch(names, slot.GetMetadata().GetName()); !selected && state.Stays(pool, slot.GetIndex()) {
+				left = append(left, slot.GetMetadata().GetName())
+			}
+		}
+	}
+	if len(left) > 0 {
+		p.warn("left out, because not in service when the run selected its machines: " + abridge(left))
+	}
 }
 
 // selectMachines returns the names of the machines that work selects now, each once: those that it names, then those of its pools.

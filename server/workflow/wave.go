@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/why"
 )
 
 // maxNamed bounds the machines that a reason or an event lists by name.
@@ -28,7 +29,8 @@ type wavePlanner struct {
 	// added counts the bytes of commands and results in this plan's change.
 	added int
 	// read caches outputIsRead.
-	read *bool
+	read  *bool
+	waits why.TurnWaits
 }
 
 func (w *wavePlanner) inTurns() bool { return state.InTurns(w.run, w.step) }
@@ -36,6 +38,7 @@ func (w *wavePlanner) inTurns() bool { return state.InTurns(w.run, w.step) }
 // advanceMachines advances the machines of the current wave. Once all have finished, it ends the step or begins the next wave.
 func (p *planner) advanceMachines() {
 	w := &wavePlanner{planner: p, work: p.spec().GetMachines(), steps: state.MachineSteps(p.run, p.step), started: map[string][]string{}}
+	w.waits = why.TurnWaits{Snapshot: p.snapshot, Now: p.now}
 	failed, unknown := inState(p.step, runstate.Failed), inState(p.step, runstate.Unknown)
 	w.halted = len(unknown) > 0 || len(failed) > int(w.work.GetMaxFailed())
 	for _, m := range p.step.GetMachines() {
@@ -83,7 +86,7 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 		if finished > 0 && !w.canaryApproved() {
 			return
 		}
-		wave = w.heldLast(w.withoutLast(pending))
+		wave = w.inOrder(w.withoutLast(pending))
 	}
 	// The half-done machines of an undo have their turns already, and the pool may not be healthy while any of them waits.
 	if halfDone := w.step.GetUndoes() && len(wave) > 0 && wave[0].GetStarted() != nil; w.inTurns() && !halfDone {

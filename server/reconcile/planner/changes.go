@@ -250,10 +250,17 @@ func (b *budget) want(p *planner, s *slot) change.Want {
 		return change.Want{}
 	}
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
-		return wantOf(w, m)
+		want := wantOf(w, m)
+		// Only a report on the present state shows what the agent has put off.
+		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || b.rollout.Failed == m.GetSpec().GetSlot()
+		want.PassesHalt = known && !change.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
+		return want
 	}
 	if p.Snapshot.RunHold(m) != nil {
 		return change.Want{}
+	}
+	if r := b.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+		return change.Want{} // A run's turn must not pass to the halted replacement.
 	}
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
 		return s.moveTurn()
