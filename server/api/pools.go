@@ -44,7 +44,7 @@ func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequ
 	}
 	p = s.withStatus(snapshot, p)
 	p.Status = state.ShallowCopy(p.Status) // The status is cached.
-	p.Status.Baking = recipe.Describe(snapshot, p)
+	p.Status.Baking = recipe.Describe(snapshot, p, time.Now())
 	return p, nil
 }
 

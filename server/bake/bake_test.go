@@ -21,6 +21,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/bake"
+	"github.com/provisionr/provisionr/server/bake/recipe"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/state"
@@ -248,5 +249,33 @@ func TestLeaderDiesBeforeEachCommit(t *testing.T) {
 		}
 		b.Remove("pools", "web")
 		b.awaitNothing()
+	})
+}
+
+func TestStuckMachineDelaysABakeOnlyForAWhile(t *testing.T) {
+	run(t, func(b *bakery) {
+		waits := func(pool, want string) {
+			t.Helper()
+			b.Until("the pool is ready", b.PoolReady(pool, 1))
+			time.Sleep(2 * time.Minute)
+			if got := recipe.Describe(b.Read(), b.Read().Pool(pool), time.Now()); !strings.Contains(got[0], want) {
+				t.Errorf("got %q, want it to contain %q", got, want)
+			}
+		}
+		b.cloud.SetFault(func(_, id string) error {
+			if b.Read().Machine(id).GetSpec().GetPool() == "db" {
+				return provider.Errorf(provider.Held, "its disk is in use")
+			}
+			return nil
+		})
+		b.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Hour) })
+		b.Pool("web", 1, baked)
+		waits("web", "the bake waits, because db-1 is")
+		id := b.installing().GetId()
+		b.Pool("api", 1, baked, func(s *provisionrv1.PoolSpec) { s.Packages[0].Name = "curl" })
+		waits("api", id+" of pool web still exists")
+		if phase := b.Machines("db")[0].GetStatus().GetPhase(); phase > provisionrv1.Phase_PHASE_LAUNCHING {
+			t.Errorf("db-1 is %v, want it still to wait for its launch", phase)
+		}
 	})
 }

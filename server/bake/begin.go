@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/cloudinit"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/bake/recipe"
@@ -22,43 +21,25 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// startsWithin is how long a starting machine keeps a bake off its host. One that takes longer is stuck rather than busy.
-const startsWithin = 10 * time.Minute
-
 // beginNext records a bake for the first image that is missing or old, if the provider has room for it now.
 func (t *site) beginNext(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) error {
-	if slices.ContainsFunc(s.BakesAt(t.name), func(b *raftlogv1.Bake) bool { return b.GetLaunch() != nil }) {
-		return nil
-	}
 	for _, key := range slices.Sorted(maps.Keys(needs)) {
-		need := needs[key]
-		latest, ready := s.BakesOf(t.name, key)
-		switch {
-		case need.Recipe == nil:
-		case latest.GetFailed() && !t.due(recipe.RetryAt(latest)):
-		case ready != nil && !t.due(ready.GetCreated().AsTime().Add(need.RebakeAfter)):
-		case s.Room(need.Recipe.Pool) != nil:
-		case t.crowded(s):
+		switch need := needs[key]; {
+		case need.Recipe == nil, !t.due(recipe.DueAt(s, t.name, key, need.RebakeAfter)):
+		case recipe.Obstacle(s, need.Recipe, t.name, time.Now()) != "":
 			t.again(poll)
-			return nil
 		default:
+			latest, _ := s.BakesOf(t.name, key)
 			return t.begin(ctx, s, need.Recipe, latest)
 		}
 	}
 	return nil
 }
 
-// crowded reports whether a machine waits for the provider, or is starting on the host that a bake would share with it.
-func (t *site) crowded(s *state.Snapshot) bool {
-	shared := spec.OnHost(s.Provider(t.name))
-	return t.anyMachine(s, func(m *provisionrv1.Machine) bool {
-		young := time.Since(m.GetMetadata().GetCreated().AsTime()) < startsWithin
-		return waits(m) || shared && young && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_READY
-	})
-}
-
-func waits(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING
+// displaced reports whether a pool's machine has waited so long for its launch that it may need the room of a baking machine.
+func (t *site) displaced(s *state.Snapshot) bool {
+	m := recipe.Starting(s, t.name, provisionrv1.Phase_PHASE_LAUNCHING, time.Now())
+	return m != nil && time.Since(m.GetMetadata().GetCreated().AsTime()) > patience
 }
 
 // anyMachine reports whether a machine of the provider that is not gone meets a condition.

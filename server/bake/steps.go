@@ -49,15 +49,12 @@ func (t *site) advance(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake
 
 // make takes a bake towards its image. It fails the bake if the provider refuses a step, and leaves other errors to be retried.
 func (t *site) make(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) (err error) {
-	displaced := func(m *provisionrv1.Machine) bool {
-		return waits(m) && time.Since(m.GetMetadata().GetCreated().AsTime()) > patience
-	}
 	switch {
 	case need == nil || need.Recipe == nil:
 		return t.discard(ctx, b, false, unneeded)
 	case t.due(b.GetSince().AsTime().Add(phaseLimit)):
 		return t.discard(ctx, b, true, t.overdue(ctx, b))
-	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && t.anyMachine(s, displaced):
+	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && t.displaced(s):
 		return t.discard(ctx, b, false, "a pool's machine may need its room")
 	case b.GetLaunch().GetChoice() == nil:
 		err = t.resolve(ctx, s, b, need.Recipe)
@@ -152,7 +149,8 @@ func (t *site) obsolete(s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need)
 func (t *site) clear(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) error {
 	layered := spec.OnHost(s.Provider(t.name))
 	if t.anyMachine(s, func(m *provisionrv1.Machine) bool {
-		return m.GetStatus().GetLaunch().GetBakedFrom() == b.GetId() && (layered || waits(m))
+		launches := m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING
+		return m.GetStatus().GetLaunch().GetBakedFrom() == b.GetId() && (layered || launches)
 	}) {
 		t.again(retry)
 		return nil

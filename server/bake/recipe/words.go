@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -11,14 +12,46 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Describe says, for each provider at which a stored pool bakes, what its new machines boot from and what happens next.
-func Describe(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
+// Describe says, for each provider at which a stored pool bakes, what its new machines boot from and what happens next. Unless now is
+// zero, it adds what a bake waits for.
+func Describe(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) (lines []string) {
 	for _, provider := range spec.Providers(p.GetSpec()) {
-		if Bakes(s, p, provider) {
-			lines = append(lines, describe(s, p, provider))
+		if !Bakes(s, p, provider) {
+			continue
 		}
+		line := describe(s, p, provider)
+		if why := waitsFor(s, p, provider, now); why != "" {
+			line += "; the bake waits, because " + why
+		}
+		lines = append(lines, line)
 	}
 	return lines
+}
+
+// waitsFor returns why a bake that is due does not run, or "".
+func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time.Time) string {
+	if now.IsZero() {
+		return ""
+	}
+	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
+	if errors.Is(err, errUnpinned) {
+		return "the base image is chosen only with the pool's first machine there"
+	} else if err != nil {
+		return ""
+	}
+	latest, _ := s.BakesOf(provider, r.Key)
+	begun := latest != nil && latest.GetPhase() < raftlogv1.Bake_PHASE_READY
+	switch {
+	case begun && latest.GetProviderId() == "":
+		return "the provider has yet to launch that machine"
+	case begun, DueAt(s, provider, r.Key, rebakeAfter(p)).After(now):
+		return ""
+	}
+	need := Needs(s, provider)[r.Key]
+	if need == nil || need.Recipe == nil {
+		return fmt.Sprintf("generation %d is not proven on all machines", p.GetMetadata().GetGeneration())
+	}
+	return Obstacle(s, need.Recipe, provider, now)
 }
 
 func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
@@ -48,7 +81,7 @@ func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
 
 // Changes says what a request changes about a pool's images.
 func Changes(before, after *state.Snapshot, pool string) []string {
-	was, is := Describe(before, before.Pool(pool)), Describe(after, after.Pool(pool))
+	was, is := Describe(before, before.Pool(pool), time.Time{}), Describe(after, after.Pool(pool), time.Time{})
 	if len(was) > 0 && len(is) == 0 && after.Pool(pool) != nil {
 		return []string{"new machines boot from the base image; baked images that no pool needs any more are deleted"}
 	}
