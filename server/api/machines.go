@@ -2,12 +2,9 @@ package api
 
 import (
 	"context"
-	"strings"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/auth"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 type machineService struct {
@@ -88,30 +85,4 @@ func (s *machineService) GetConsole(ctx context.Context, req *provisionrv1.GetCo
 		text = kept
 	}
 	return &provisionrv1.GetConsoleResponse{Console: validTail(text, maxConsole)}, nil
-}
-
-// selectMachines returns the machines that a selector names: a machine, pool/NAME or all.
-func selectMachines(snapshot *state.Snapshot, selector string) ([]*provisionrv1.Machine, error) {
-	pool, isPool := strings.CutPrefix(selector, "pool/")
-	switch {
-	case selector == "all":
-		var machines []*provisionrv1.Machine
-		for m := range snapshot.Machines() {
-			if state.Living(m) {
-				machines = append(machines, m)
-			}
-		}
-		return machines, nil
-	case isPool:
-		if snapshot.Pool(pool) == nil {
-			return nil, notFound("pool", pool)
-		}
-		return livingOf(snapshot, pool), nil
-	}
-	m := snapshot.MachineNamed(selector)
-	if m == nil {
-		return nil, errs.New(errs.NotFound, "cannot find machine %q", selector).
-			WithHint("a selector is a machine's name or id, pool/NAME, or all")
-	}
-	return []*provisionrv1.Machine{m}, nil
 }

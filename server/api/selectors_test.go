@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 func TestExecOnSeveralSelectors(t *testing.T) {
@@ -76,5 +77,41 @@ func TestMachinesHaveTheCurrentLabelsOfTheirPool(t *testing.T) {
 	}
 	if stored := c.store.Read().Machine(list.Machines[0].Metadata.Name).Metadata.Labels; len(stored) > 0 {
 		t.Errorf("the record has changed: %v", stored)
+	}
+}
+
+func TestExecReachesEachSlotOnce(t *testing.T) {
+	const heir = "m-aaaaaaaaaaaaaaaa"
+	c := newCluster(t)
+	c.commit(c.poolWith("web", "safety: {maxSurge: 1}"))
+	c.running("web", 1)
+	c.machine("web", 2)
+	create := &raftlogv1.CreateMachine{Id: heir, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}
+	launch := &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: heir, Attempt: 1}}
+	for _, command := range []*raftlogv1.Command{
+		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: create}}, {Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: launch}},
+	} {
+		_, err := c.Do(t.Context(), nil, newID(), command)
+		c.ok(err)
+	}
+	c.phase(heir, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	c.agents.exec = func(_ context.Context, _ string, send func(*provisionrv1.ExecResponse) error) error {
+		return send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Exit{}})
+	}
+	client := provisionrv1.NewMachineServiceClient(c.as(operator))
+	for selectors, want := range map[string]string{"pool/web": "web-1", "all": "web-1", "pool/web " + heir: heir + " web-1"} {
+		stream, err := client.Exec(t.Context(), &provisionrv1.ExecRequest{Selectors: strings.Fields(selectors), Command: []string{"true"}})
+		c.ok(err)
+		var ran []string
+		for r, err := stream.Recv(); !errors.Is(err, io.EOF); r, err = stream.Recv() {
+			c.ok(err)
+			ran = append(ran, r.Machine)
+		}
+		header, err := stream.Header()
+		c.ok(err)
+		left := header.Get("provisionr-left-out")
+		if slices.Sort(ran); strings.Join(ran, " ") != want || !slices.Equal(left, []string{"web-2"}) {
+			t.Errorf("%s: ran on %q and left out %q, want %q and web-2", selectors, ran, left, want)
+		}
 	}
 }

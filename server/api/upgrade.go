@@ -35,19 +35,21 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	if err != nil {
 		return err
 	}
-	machines, err := s.selected(stream.Context(), req.Selector, req.Selectors)
+	// A replacement that was left out would take over with the old agent.
+	every := func(*state.Snapshot, *provisionrv1.Machine) bool { return true }
+	chosen, err := s.selected(stream.Context(), req.Selector, req.Selectors, every)
 	if err != nil {
 		return err
 	}
-	if err := stream.SendHeader(nil); err != nil {
+	if err := stream.SendHeader(chosen.header()); err != nil {
 		return err
 	}
 	pools := map[string][]*provisionrv1.Machine{}
 	var first []*provisionrv1.Machine
-	slices.SortStableFunc(machines, func(a, b *provisionrv1.Machine) int {
+	slices.SortStableFunc(chosen.machines, func(a, b *provisionrv1.Machine) int {
 		return cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex())
 	})
-	for _, m := range machines {
+	for _, m := range chosen.machines {
 		pool := m.GetSpec().GetPool()
 		if pools[pool] == nil {
 			first = append(first, m)
@@ -63,7 +65,7 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 			if stop.Load() || ctx.Err() != nil {
 				return
 			}
-			r := s.upgrade(ctx, m.GetMetadata().GetName(), m.GetSpec().GetSlot(), timeout)
+			r := s.upgrade(ctx, m.GetMetadata().GetName(), chosen.nameOf(m), timeout)
 			if r.State == upgradeFailed {
 				stop.Store(true)
 			}

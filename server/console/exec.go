@@ -94,7 +94,7 @@ func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarg
 	}
 	t := &execTarget{selector: "pool/" + pool, name: "pool/" + pool, parents: poolParents(pool)}
 	if strings.HasPrefix(r.URL.Path, "/machines/") {
-		t.selector, t.name = nameOf(machines[0]), findings.Name(machines[0])
+		t.selector, t.name = nameOf(machines[0]), r.targetName(ctx, machines[0])
 		t.parents = append(machineParents(pool), link{Text: t.name, URL: "/machines/" + t.selector})
 	}
 	for _, m := range machines {
@@ -105,6 +105,18 @@ func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarg
 		}
 	}
 	return t, r.mayExec(pool)
+}
+
+func (r *request) machineNamed(ctx context.Context, slot string) (*provisionrv1.Machine, error) {
+	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: slot, Consistency: local})
+}
+
+// targetName returns the name by which a command reaches a machine: that of its slot if it is known to have it, or else its ID.
+func (r *request) targetName(ctx context.Context, m *provisionrv1.Machine) string {
+	if named, err := r.machineNamed(ctx, findings.Name(m)); err == nil && nameOf(named) == nameOf(m) {
+		return findings.Name(m)
+	}
+	return nameOf(m)
 }
 
 // pinned changes when a machine's slot gets another machine, or a pool other machines.

@@ -233,3 +233,16 @@ func TestTheNumberOfCommandsIsBounded(t *testing.T) {
 		expect(t, f.send("GET", last), http.StatusOK, "is not here")
 	})
 }
+
+func TestAReplacementIsNotCountedForAPoolsCommand(t *testing.T) {
+	f := newFixture(t).withMachines(3)
+	answer := f.answer
+	f.answer = func(req, resp any) error {
+		err := answer(req, resp)
+		if list, ok := resp.(*provisionrv1.ListMachinesResponse); ok {
+			list.Machines[2].Spec = list.Machines[0].Spec
+		}
+		return err
+	}
+	expect(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 2 machines</b>")
+}

@@ -90,7 +90,7 @@ func lineOf(m *provisionrv1.Machine, e journal.Entry) logLine {
 func position(m *provisionrv1.Machine, cursor string) string { return nameOf(m) + " " + cursor }
 
 func poolLogs(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
-	machines, err := r.listMachines(ctx, nameOf(pool))
+	_, machines, err := machinesOfPool(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func machineLogs(ctx context.Context, r *request, m *provisionrv1.Machine, p *pa
 	if err != nil {
 		return err
 	}
-	return r.fillLogs(ctx, p, pool, findings.Name(m), []*provisionrv1.Machine{m})
+	return r.fillLogs(ctx, p, pool, r.targetName(ctx, m), []*provisionrv1.Machine{m})
 }
 
 // mayExec guards pages that run commands. The API decides again for each call.

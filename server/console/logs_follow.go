@@ -38,6 +38,9 @@ type machineLister func(context.Context, *request) (pool string, machines []*pro
 
 func machinesOfPool(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
 	machines, err := r.listMachines(ctx, r.name())
+	if err == nil {
+		machines, err = findings.OnePerSlot(machines, func(slot string) (*provisionrv1.Machine, error) { return r.machineNamed(ctx, slot) })
+	}
 	return r.name(), machines, err
 }
 

@@ -97,6 +97,11 @@ func upload(ctx context.Context, c *session.Client, s render.Streams, from, sele
 		return errs.New(errs.Invalid, "cannot read the file: %w", err)
 	}
 	defer file.Close()
+	t, err := resolveTargets(ctx, c, selector)
+	if err != nil {
+		return err
+	}
+	t.nameLeftOut(s)
 	name, id, sum := filepath.Base(from), session.RequestID(), sha256.New()
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)

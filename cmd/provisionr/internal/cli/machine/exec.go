@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/fold"
 )
 
 // maxStdin bounds a remote command's standard input, in bytes.
@@ -128,8 +129,8 @@ func execute(ctx context.Context, c *session.Client, request *provisionrv1.ExecR
 
 // targets are the names that a selector of several machines is expected to match. The server makes the actual selection.
 type targets struct {
-	many         bool
-	all, running []string
+	many                  bool
+	all, running, stopped []string
 }
 
 func selectsMany(selector string) bool {
@@ -142,13 +143,22 @@ func resolveTargets(ctx context.Context, c *session.Client, selector string) (ta
 		return t, nil
 	}
 	machines, err := target.Machines(ctx, c, selector)
-	for _, m := range machines {
-		if t.all = append(t.all, findings.Name(m)); m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
-			t.running = append(t.running, findings.Name(m))
+	t.all = slices.SortedFunc(maps.Keys(machines), fold.Compare)
+	for _, name := range t.all {
+		if machines[name].GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
+			t.running = append(t.running, name)
+		} else {
+			t.stopped = append(t.stopped, name)
 		}
 	}
-	t.all = slices.Compact(t.all)
 	return t, err
+}
+
+// nameLeftOut is for the commands that print no summary.
+func (t targets) nameLeftOut(s render.Streams) {
+	if len(t.stopped) > 0 {
+		fmt.Fprintf(s.Err, "provisionr: left out, because not running: %s\n", fold.Names(t.stopped))
+	}
 }
 
 // printer returns a printer that uses the layout if there are several machines.

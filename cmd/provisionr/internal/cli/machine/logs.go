@@ -61,6 +61,7 @@ For a machine whose agent is not connected, use "provisionr console".`,
 						WithHint("name one machine, or use --since")
 				}
 			}
+			t.nameLeftOut(o.Streams)
 			hintUnits(ctx, c, o.Streams, t.sample(args[0]), args[1:])
 			request := &provisionrv1.ExecRequest{Selector: args[0], Command: f.command(args[1:]), Timeout: durationpb.New(timeout)}
 			streams, out := o.Streams, &plainWriter{to: o.Streams.Out}

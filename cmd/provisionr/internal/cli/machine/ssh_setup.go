@@ -19,9 +19,9 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/contexts"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/text"
@@ -136,9 +136,9 @@ func lockDirectory(dir string) (*os.File, error) {
 	return file, nil
 }
 
-// sshHosts lists the machines that have joined and are not leaving. While a slot has two, the older one still has the name.
+// sshHosts lists the machines that have their slot's name, have joined and are not leaving.
 func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn bool) ([]sshHost, error) {
-	machines, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
+	machines, err := target.Named(ctx, c, "")
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn b
 	}
 	var hosts []sshHost
 	ports := sshPorts{}
-	for _, m := range render.SortedMachines(machines.GetMachines()) {
+	for _, m := range machines {
 		text, _ := sshAddress(m, "", vpn) // A machine without an address is left out.
 		address, err := netip.ParseAddr(text)
 		if phase := m.GetStatus().GetPhase(); err == nil && phase >= provisionrv1.Phase_PHASE_CONVERGING && phase <= provisionrv1.Phase_PHASE_UNREACHABLE {
@@ -160,7 +160,7 @@ func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn b
 			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), ports.of(ctx, c, pool, m), accountIn(pool, principals)})
 		}
 	}
-	return slices.CompactFunc(hosts, func(a, b sshHost) bool { return findings.Name(a.machine) == findings.Name(b.machine) }), nil
+	return hosts, nil
 }
 
 // hostBlocks configures each machine by its exact name, so that other hosts in the same domain keep their settings.

@@ -2,10 +2,12 @@ package target
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/journal"
 	"github.com/provisionr/provisionr/internal/text"
 )
@@ -49,7 +51,8 @@ func (r *Resolver) logged(ctx context.Context, target, unit string) bool {
 	if len(machines) == 0 {
 		return false
 	}
-	_, unknown := journal.Machine{API: r.client.Machines, Name: machines[0].GetMetadata().GetName()}.Unknown(ctx, unit)
+	first := machines[slices.MinFunc(slices.Collect(maps.Keys(machines)), fold.Compare)]
+	_, unknown := journal.Machine{API: r.client.Machines, Name: first.GetMetadata().GetName()}.Unknown(ctx, unit)
 	return !unknown
 }
 

@@ -2,7 +2,6 @@ package target
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -54,17 +53,25 @@ func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1
 		return nil, r.failure
 	}
 	if _, listed := r.machines[pool]; !listed {
-		list, err := r.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
-		if err != nil {
-			r.failure = err
-			return nil, err
+		if r.machines[pool], r.failure = Named(ctx, r.client, pool); r.failure != nil {
+			return nil, r.failure
 		}
-		r.machines[pool] = render.SortedMachines(list.GetMachines())
-		for _, m := range list.GetMachines() {
+		for _, m := range r.machines[pool] {
 			r.bySlot[findings.Name(m)] = m
 		}
 	}
 	return r.machines[pool], nil
+}
+
+// Named returns the machine that has the name of each slot of a pool, or of all pools if it is "", sorted.
+func Named(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1.Machine, error) {
+	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
+	if err != nil {
+		return nil, err
+	}
+	return findings.OnePerSlot(render.SortedMachines(list.GetMachines()), func(slot string) (*provisionrv1.Machine, error) {
+		return c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: slot})
+	})
 }
 
 // fewLookups is how many machines are fetched one by one, before their pools are listed instead.
@@ -118,8 +125,9 @@ func machineLike(name string) bool {
 	return poolOf(name) != "" || strings.Contains(name, ".") || strings.HasPrefix(name, "m-")
 }
 
-// Machines returns the machines in the argument of a [Joined] verb, sorted.
-func Machines(ctx context.Context, c *session.Client, joined string) ([]*provisionrv1.Machine, error) {
+// Machines returns the machines in the argument of a [Joined] verb, by the names that label their results: the slot's, or the ID of a
+// machine that does not have it.
+func Machines(ctx context.Context, c *session.Client, joined string) (map[string]*provisionrv1.Machine, error) {
 	r := NewResolver(c, nil)
 	found := map[string]*provisionrv1.Machine{}
 	for name := range strings.SplitSeq(joined, ",") {
@@ -130,8 +138,12 @@ func Machines(ctx context.Context, c *session.Client, joined string) ([]*provisi
 			machines = append(machines, m)
 		}
 		for _, m := range machines {
-			found[m.GetMetadata().GetName()] = m
+			label := m.GetMetadata().GetName()
+			if name != label || r.machine(ctx, findings.Name(m)).GetMetadata().GetName() == label {
+				label = findings.Name(m)
+			}
+			found[label] = m
 		}
 	}
-	return render.SortedMachines(slices.Collect(maps.Values(found))), r.failure
+	return found, r.failure
 }
