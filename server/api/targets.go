@@ -27,6 +27,8 @@ type targets struct {
 	snapshot *state.Snapshot
 	machines []*provisionrv1.Machine
 	leftOut  map[string]bool
+	// perSlot counts the machines.
+	perSlot map[string]int
 }
 
 // hasName reports whether a machine is the one that its slot's name stands for.
@@ -36,7 +38,7 @@ func hasName(s *state.Snapshot, m *provisionrv1.Machine) bool {
 
 // nameOf labels a machine's results, so that those of two machines of one slot never mix.
 func (t *targets) nameOf(m *provisionrv1.Machine) string {
-	if hasName(t.snapshot, m) {
+	if hasName(t.snapshot, m) || t.perSlot[m.GetSpec().GetSlot()] == 1 {
 		return m.GetSpec().GetSlot()
 	}
 	return m.GetMetadata().GetName()
@@ -64,7 +66,7 @@ func (s *machineService) selected(
 	if err != nil {
 		return nil, err
 	}
-	t, seen := &targets{snapshot: snapshot, leftOut: map[string]bool{}}, map[*provisionrv1.Machine]bool{}
+	t, seen := &targets{snapshot: snapshot, leftOut: map[string]bool{}, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
 	for _, one := range slices.Compact(slices.SortedFunc(slices.Values(selectors), fold.Compare)) {
 		machines, single, err := selectMachines(snapshot, one)
 		if err != nil {
@@ -75,6 +77,7 @@ func (s *machineService) selected(
 			case seen[m]:
 			case single, state.Living(m) && wanted(snapshot, m):
 				seen[m], t.machines = true, append(t.machines, m)
+				t.perSlot[m.GetSpec().GetSlot()]++
 			case m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
 				t.leftOut[m.GetSpec().GetSlot()] = true
 			}

@@ -126,7 +126,7 @@ func machineLike(name string) bool {
 }
 
 // Machines returns the machines in the argument of a [Joined] verb, by the names that label their results: the slot's, or the ID of a
-// machine that does not have it.
+// second machine in one slot.
 func Machines(ctx context.Context, c *session.Client, joined string) (map[string]*provisionrv1.Machine, error) {
 	r := NewResolver(c, nil)
 	found := map[string]*provisionrv1.Machine{}
@@ -138,12 +138,18 @@ func Machines(ctx context.Context, c *session.Client, joined string) (map[string
 			machines = append(machines, m)
 		}
 		for _, m := range machines {
-			label := m.GetMetadata().GetName()
-			if name != label || r.machine(ctx, findings.Name(m)).GetMetadata().GetName() == label {
-				label = findings.Name(m)
-			}
-			found[label] = m
+			found[m.GetMetadata().GetName()] = m
 		}
 	}
-	return found, r.failure
+	perSlot, labelled := map[string]int{}, map[string]*provisionrv1.Machine{}
+	for _, m := range found {
+		perSlot[findings.Name(m)]++
+	}
+	for label, m := range found {
+		if slot := findings.Name(m); perSlot[slot] == 1 || r.machine(ctx, slot).GetMetadata().GetName() == label {
+			label = slot
+		}
+		labelled[label] = m
+	}
+	return labelled, r.failure
 }
