@@ -52,23 +52,3 @@ func TestWhatInterruptsAService(t *testing.T) {
 		}
 	}
 }
-
-func TestFileOfAServiceIsWritten(t *testing.T) {
-	h := &host.Host{Root: t.TempDir(), Commands: none{}, Units: none{}}
-	m := &memory{host: h, done: map[string][32]byte{}, running: map[string][32]byte{}}
-	pool := &agentv1.PoolComponent{
-		Files:    []*agentv1.File{{Path: "/app.conf", Source: &agentv1.File_Content{Content: []byte("a")}}},
-		Services: []*agentv1.Service{{Name: "app.service", Running: true, RestartOn: []string{"/app.conf"}}},
-	}
-	for _, r := range m.resources(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: pool}, h) {
-		if r.Name() != "file//app.conf" {
-			continue
-		}
-		if err := r.Apply(t.Context()); err != nil {
-			t.Error(err)
-		}
-	}
-	if got, _ := h.ReadFile("/app.conf"); string(got) != "a" {
-		t.Errorf("got %q, want a", got)
-	}
-}

@@ -189,12 +189,9 @@ func (none) Unit(context.Context, string) (host.Unit, error) {
 	return host.Unit{Load: "not-found", Active: "inactive"}, nil
 }
 
-// Inspect answers too, because that resource saves the files of units that serve.
-func (n none) Inspect(ctx context.Context, name string) (host.Detail, error) {
-	u, err := n.Unit(ctx, name)
-	return host.Detail{Unit: u}, err
+func (none) Inspect(context.Context, string) (host.Detail, error) {
+	return host.Detail{}, unsupported("ask for a unit")
 }
-
 func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
 func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }
 func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }

@@ -44,7 +44,8 @@ func pool(owner string) *agentv1.PoolComponent {
 		Files: []*agentv1.File{{
 			Path: "/etc/zookeeper/conf/zoo.cfg", Source: &agentv1.File_Template{Template: "# {{.Machine.Name}}\n"}, Mode: 0o644, Owner: owner, Group: "root",
 		}},
-		Firewall: &agentv1.Firewall{Enabled: true}, Services: []*agentv1.Service{{Name: "zookeeper.service", Running: true}},
+		Firewall: &agentv1.Firewall{Enabled: true},
+		Services: []*agentv1.Service{{Name: "zookeeper.service", Running: true, RestartOn: []string{"/etc/zookeeper/conf/zoo.cfg"}}},
 	}
 }
 
@@ -90,7 +91,7 @@ func proven(r *agentv1.Report) bool {
 			return false
 		}
 	}
-	return r.Converged && len(states) > 0
+	return r.Converged && r.GetProvenHash() != "" && len(states) > 0
 }
 
 // TestMachinesLive runs a handful of machines, each of which its server takes for a real one.

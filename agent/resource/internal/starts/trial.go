@@ -146,6 +146,9 @@ func drifted(f converge.SavedFile, had string) bool {
 
 // keep adds a snapshot to a unit's trial, or to the fresh one if the unit has accepted its present files.
 func (p *Pool) keep(ctx context.Context, unit string, snapshot managed.Snapshot, fresh Trial) error {
+	if u, err := p.host.Units.Unit(ctx, unit); err != nil || u.Load == "not-found" && !u.Runs() {
+		return err
+	}
 	t, err := TrialOf(p.host, unit)
 	if err != nil {
 		return err
