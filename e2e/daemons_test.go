@@ -93,6 +93,9 @@ func (row daemon) try(t *testing.T, d *dev) {
 		bad := func() { r.reject(row.manifest(way, nextMark(), row.Typo), way, row.Says) }
 		r.step(t, way+" good", good)
 		r.step(t, way+" rejected", bad)
+		if way == "restart" {
+			r.step(t, "workflow in the halt", r.runWorkflow)
+		}
 		r.step(t, way+" undone", r.undo)
 		if testing.Short() && way == "reload" {
 			continue // The sample has the other steps only by restart.

@@ -101,6 +101,15 @@ func (r *trial) reject(manifest, way, complaint string) {
 	r.judge(r.answer, announced)
 }
 
+// runWorkflow takes the machine through a wave that changes nothing.
+func (r *trial) runWorkflow() {
+	const workflow = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: %s},
+  spec: {steps: [{name: look, machines: {pool: %[1]s, waves: ["1"], steps: [{run: ["true"]}]}}]}}`
+	r.pv("apply", "-f", r.write(r.pool+"-workflow.yaml", fmt.Sprintf(workflow, r.pool)), "--yes")
+	r.pv("workflow", "run", r.pool)
+	r.judge(r.answer, leeway{})
+}
+
 // undo withdraws the rejected change.
 func (r *trial) undo() {
 	r.pv("rollout", "undo", r.pool, "--yes", "--timeout", "3m")

@@ -207,7 +207,9 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
 	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
-	out.AtRest = view.Ready && settled && !pending
+	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
+	yields := p.works[id].Settles && b.rollout.Halted != "" && out.Failure != nil
+	out.AtRest = view.Ready && (settled && !pending || yields)
 	if s.outdated != "" && s.failures(out.Wanted) == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
