@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -29,6 +30,9 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	if present != nil {
 		r.Paused, r.HeldDomains = present.GetRollout().GetPaused(), present.GetRollout().GetHeldDomains()
 		a.recordRevision(present)
+		if next.Undo == nil && a.hasArrived(present) {
+			a.proveRevision(present) // An undo of the next change would otherwise take the move back too.
+		}
 		serves := a.serves(name)
 		if serves || a.holdsEmpty(present, next) {
 			if a.needsTrial(present, next) {
@@ -43,6 +47,15 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	a.Put(next)
 	a.forgetRevisions(pool)
+}
+
+// hasArrived reports whether a pool's move only waits for the deletion of the old machines.
+func (a *applier) hasArrived(pool *provisionrv1.Pool) bool {
+	if a.FeatureLevel() < state.LevelMounts || pool.GetRollout().GetHalted() != "" || poolview.Move(&a.Snapshot, pool) == "" {
+		return false
+	}
+	view, settled := a.view(pool), state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration()
+	return settled && view.UpToDate > 0 && view.UpToDate == int(pool.GetSpec().GetSize()) && view.Budget.Out == 0
 }
 
 // nextGeneration starts a generation with the same spec, because something else that its machines depend on has changed.

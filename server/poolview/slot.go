@@ -80,9 +80,14 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 	if agent := status.GetAgent(); !recordsProofs && agent.GetConverged() {
 		out.Proven = agent.GetPoolGeneration()
 	}
-	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration()
+	// A machine that has recovered its slot's data at another provider has yet to move.
+	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m)
 	out.Replacing = out.Leaving || !out.Ready && !out.Down && hadAnother(s, slot)
 	return out
+}
+
+func awaitsMove(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	return len(m.GetStatus().GetLaunch().GetKeptDisks()) > 0 && state.Destination(p, m) != m.GetSpec().GetProvider()
 }
 
 // hadAnother reports whether a slot has had a machine before its present holder and heir.

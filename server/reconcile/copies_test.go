@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/desired"
 	"github.com/provisionr/provisionr/server/fsm/rules"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -133,7 +134,7 @@ func TestSlotThatMissedAMoveFetchesItsData(t *testing.T) {
 			m.arrives(at)
 		}
 		m.to("b")
-		m.arrives("b")
+		m.Until("all are up to date", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).UpToDate == 3 })
 		if got := m.Read().DiskHome("web-3"); got.GetProvider() != "b" || len(got.GetBegun().GetCopied()) != 1 {
 			t.Errorf("the data of web-3 is at %v, want a copy at b", got)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/why"
@@ -359,5 +360,16 @@ func TestAnotherTurnEndsDuringAMove(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.arrives("b")
+	})
+}
+
+func TestMoveThatHasArrivedIsNotUndoneWithTheNextChange(t *testing.T) {
+	moving(t, plain, nil, func(m *mover) {
+		m.to("b")
+		m.Until("all slots are there", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).UpToDate == 3 })
+		m.to("b", func(s *provisionrv1.PoolSpec) { s.Timezone = "Europe/Paris" })
+		if s := m.Read(); s.RollbackTarget(s.Pool("web")).GetGeneration() != 2 {
+			t.Errorf("an undo goes to generation %d, want 2", s.RollbackTarget(s.Pool("web")).GetGeneration())
+		}
 	})
 }
