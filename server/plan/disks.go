@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
@@ -34,19 +33,19 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		case d.Fate == replacement.Returns && (soon || changes):
 			lose(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
-		case d.Fate == replacement.Deleted && o.stays && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
+		case d.Fate == replacement.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
 			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
 		case d.Fate == replacement.Reattached && losesLabel(pool, d):
-			say(&c.Warnings, "kept %s of SLOTS is known by its label: for the new path, write `label: %s`", d, implied.Label(d.Path))
+			say(&c.Warnings, "kept %s of SLOTS is known by its label: write `label: %s` for its file system", d, d.Label)
 		}
 		o.describeSize(d, say, c)
 	}
 }
 
-// losesLabel reports whether a pool gives a disk another path, from which another label would follow.
+// losesLabel reports whether a pool looks for another label on a disk, as it does by default with another path.
 func losesLabel(pool *provisionrv1.Pool, d replacement.Disk) bool {
 	return d.Path != "" && slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool {
-		return f.GetDisk() == d.Number && f.GetPath() != d.Path && f.GetLabel() == ""
+		return f.GetDisk() == d.Number && replacement.LabelOf(f) != d.Label
 	})
 }
 

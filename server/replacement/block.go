@@ -3,7 +3,6 @@ package replacement
 import (
 	"fmt"
 
-	"github.com/provisionr/provisionr/internal/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -59,7 +58,7 @@ func (d *decision) unlisted(disk Disk) *Block {
 func (d *decision) remounted(disk Disk, path string) *Block {
 	why := fmt.Sprintf("%s cannot copy kept %s to another provider and mount it at %s in one step", d.name, disk, path)
 	remedy := fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+
-		"with `label: %s` unless the file system names a label", disk.Path, implied.Label(disk.Path))
+		"with `label: %s`", disk.Path, disk.Label)
 	return &Block{Obstacle: Remounted, Why: why, Remedy: remedy}
 }
 

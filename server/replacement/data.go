@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -38,7 +39,7 @@ func DataWith(s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.DiskHome {
 	is.Begun = was.GetBegun()
 	for _, mount := range was.GetDisks() {
 		if sameSet(was, is) && numbered(is.Disks, mount.GetNumber()) == nil {
-			is.Disks = append(is.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Left: true})
+			is.Disks = append(is.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Left: true})
 		}
 	}
 	return is
@@ -55,6 +56,11 @@ func numbered(all []*raftlogv1.Mount, number uint32) *raftlogv1.Mount {
 	return nil
 }
 
+// LabelOf returns the label that agents give a file system, and look for.
+func LabelOf(f *provisionrv1.Filesystem) string {
+	return cmp.Or(f.GetLabel(), implied.Label(f.GetPath()))
+}
+
 // mounts returns a machine's kept disks with the paths that a pool gives them.
 func mounts(m *provisionrv1.MachineSpec, pool *provisionrv1.Pool) (all []*raftlogv1.Mount) {
 	for _, number := range state.KeptDisks(m.GetHardware()) {
@@ -62,7 +68,7 @@ func mounts(m *provisionrv1.MachineSpec, pool *provisionrv1.Pool) (all []*raftlo
 	}
 	for _, f := range pool.GetSpec().GetFilesystems() {
 		if mount := numbered(all, f.GetDisk()); mount != nil {
-			mount.Path = f.GetPath()
+			mount.Path, mount.Label = f.GetPath(), LabelOf(f)
 		}
 	}
 	return all
@@ -86,7 +92,7 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	inherits := state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m))
 	for _, mount := range all {
 		if known := numbered(home.GetDisks(), mount.Number); known != nil && inherits {
-			mount.Path = known.GetPath()
+			mount.Path, mount.Label = known.GetPath(), known.GetLabel()
 		}
 	}
 	return all

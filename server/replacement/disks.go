@@ -19,16 +19,16 @@ const (
 	Reattached             // to the next machine
 	Copied                 // to a new disk, and then left behind
 	LeftBehind             // the slot goes on without its data
-	Returns                // it was left behind earlier, and is attached again with the data of that time
+	Returns                // it was left behind or given up, and is attached again with the data of that time
 )
 
 // Disk is one of a slot's disks.
 type Disk struct {
 	// Number is its position in hardware.disks, from 1, or 0 for the root disk. Onto is that of the disk to which it is copied.
 	Number, Onto uint32
-	// Path is the mount point of a kept disk, if it has one.
-	Path string
-	Fate Fate
+	// Path and Label are those of a kept disk's file system, if the pool lists one.
+	Path, Label string
+	Fate        Fate
 }
 
 // String names a disk for people.
@@ -111,16 +111,19 @@ func (d *decision) decideDisks() {
 	d.listOwnDisks()
 
 	// A machine that has never come up may not even be where the data is.
-	kept := slices.DeleteFunc(slices.Clone(data.GetDisks()), (*raftlogv1.Mount).GetLeft)
-	d.From = data.GetProvider()
-	if d.handsOver() || d.Old.GetStatus().GetLaunch() != nil && (data == nil || !d.isHolder()) {
+	var kept []*raftlogv1.Mount
+	onRecord := data != nil && !data.GetReleased()
+	switch launched := d.Old.GetStatus().GetLaunch() != nil; {
+	case d.handsOver(), launched && (!onRecord || !d.isHolder()):
 		d.From, kept = made.GetProvider(), mountsOf(d.s, d.Old)
+	case onRecord:
+		d.From, kept = data.GetProvider(), slices.DeleteFunc(slices.Clone(data.GetDisks()), (*raftlogv1.Mount).GetLeft)
 	}
 	for _, mount := range kept {
 		d.Disks = append(d.Disks, d.fateOf(mount, kept))
 	}
-	if !d.handsOver() && (data == nil || data.GetReleased()) {
-		d.Block = nil // Nobody wants that data.
+	if !d.handsOver() && !onRecord {
+		d.Block = nil // Nothing has served from those disks.
 	}
 	if keepsAny(d.To.GetHardware()) {
 		d.decideSet(data)
@@ -154,7 +157,7 @@ func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
 		}
 		switch earlier := numbered(data.GetDisks(), mount.Number); {
 		case slices.ContainsFunc(d.Disks, filled):
-		case sameSet && earlier.GetLeft():
+		case sameSet && earlier != nil && (earlier.GetLeft() || data.GetReleased()):
 			d.Disks = append(d.Disks, Disk{Number: mount.Number, Path: earlier.GetPath(), Fate: Returns})
 		case mount.Path != "":
 			d.Empty = append(d.Empty, mount.Path)
@@ -164,7 +167,7 @@ func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
 
 // fateOf decides on one of the kept disks, and sets Block if it cannot tell where the data is wanted.
 func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk {
-	disk := Disk{Number: mount.GetNumber(), Path: mount.GetPath(), Fate: LeftBehind}
+	disk := Disk{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Fate: LeftBehind}
 	entry, displaced := entryFor(d.Pool, mount, kept)
 	onto := cmp.Or(entry.GetDisk(), disk.Number)
 	if d.From == d.To.GetProvider() {
@@ -193,21 +196,29 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	return disk
 }
 
-// entryFor returns a pool's entry for the file system on a kept disk: that with its path, or else that with its position, or nil.
+// entryFor returns a pool's entry for the file system on a kept disk: that with its path, its label or its position, or nil.
 // displaced means that the position has gone to the file system of another kept disk.
 func entryFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) (entry *provisionrv1.Filesystem, displaced bool) {
 	for _, f := range pool.GetSpec().GetFilesystems() {
+		owner := slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetPath() == f.GetPath() })
+		if owner < 0 {
+			owner = slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetLabel() == LabelOf(f) && !lists(pool, m.GetPath()) })
+		}
 		switch {
-		case f.GetPath() == mount.GetPath():
+		case owner >= 0 && kept[owner] == mount:
 			return f, false
 		case f.GetDisk() != mount.GetNumber():
-		case slices.ContainsFunc(kept, func(other *raftlogv1.Mount) bool { return other.GetPath() == f.GetPath() }):
+		case owner >= 0:
 			displaced = true
 		default:
 			entry = f
 		}
 	}
 	return entry, displaced
+}
+
+func lists(pool *provisionrv1.Pool, path string) bool {
+	return slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path })
 }
 
 // canSend reports whether the machine that is copied from has a disk at a path. While it waits, it keeps the generation that it has proven.

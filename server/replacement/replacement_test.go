@@ -116,3 +116,16 @@ func TestUnfinishedSetIsResumedOnlyForTheSameCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestSlotThatMissedANewPathIsFoundByItsLabel(t *testing.T) {
+	r := after(t, west+onSecond, func(h *raftlogv1.DiskHome) { h.Disks[0].Path = "/earlier" })
+	if got := r.With(Copied); len(got) != 1 || got[0].Onto != 2 || got[0].Path != "/data" {
+		t.Errorf("got %+v, want /data copied onto disk 2", r.Disks)
+	}
+}
+
+func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
+	if r := after(t, west+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.Released = true }); len(r.Disks) > 0 || r.Block != nil {
+		t.Errorf("got %+v, want an empty start", r)
+	}
+}

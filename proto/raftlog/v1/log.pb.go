@@ -2453,7 +2453,9 @@ type Mount struct {
 	// Its mount point, if the pool lists one.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	// True once the slot has served without it, so that its data is outdated.
-	Left          bool `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
+	Left bool `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
+	// The label of its file system, by which agents find that.
+	Label         string `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2507,6 +2509,13 @@ func (x *Mount) GetLeft() bool {
 		return x.Left
 	}
 	return false
+}
+
+func (x *Mount) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
 }
 
 // BegunSet says what a new set of kept disks was made for.
@@ -6316,11 +6325,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x05disks\x18\x05 \x03(\v2\x11.raftlog.v1.MountB\x04\xb0\xed\x18\aR\x05disks\x12:\n" +
 	"\amachine\x18\x06 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\aR\amachine\x12\x1f\n" +
 	"\bpool_uid\x18\a \x01(\tB\x04\xb0\xed\x18\aR\apoolUid\x120\n" +
-	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\"G\n" +
+	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\"]\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
-	"\x04left\x18\x03 \x01(\bR\x04left\"]\n" +
+	"\x04left\x18\x03 \x01(\bR\x04left\x12\x14\n" +
+	"\x05label\x18\x04 \x01(\tR\x05label\"]\n" +
 	"\bBegunSet\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
 	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
