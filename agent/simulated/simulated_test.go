@@ -91,7 +91,7 @@ func proven(r *agentv1.Report) bool {
 			return false
 		}
 	}
-	return r.Converged && r.GetProvenHash() != "" && len(states) > 0
+	return r.Converged && len(r.GetProvenHash()) > 0 && len(states) > 0
 }
 
 // TestMachinesLive runs a handful of machines, each of which its server takes for a real one.
