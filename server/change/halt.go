@@ -53,8 +53,7 @@ func (w *planner) haltOnFailure() bool {
 		why, failure := "", s.Failure
 		switch {
 		case !s.Served || s.Wanted != w.Generation:
-		case s.Hold != nil, !w.due(s.Released.Add(Deadline(w.Policy))):
-			// What is done in maintenance says nothing about the generation.
+		case w.inMaintenance(s):
 		case s.Proven != w.Generation:
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
 				why, failure = w.failsToMove(s), s.Move.Failure
@@ -80,6 +79,12 @@ func (w *planner) haltOnFailure() bool {
 		return true
 	}
 	return false
+}
+
+// inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
+func (w *planner) inMaintenance(s Slot) bool {
+	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
+	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(Deadline(w.Policy)))
 }
 
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.

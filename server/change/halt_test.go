@@ -32,3 +32,15 @@ func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 		}
 	}
 }
+
+func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
+	for ago, want := range map[time.Duration]string{3 * time.Minute: "halt", time.Minute: ""} {
+		p := whole(3)
+		p.Since = now.Add(-2 * time.Minute)
+		p.Slots[0].Wanted, p.Slots[0].Released = 2, now.Add(-ago)
+		fail(&p.Slots[0], crashLoop, "it exits", now)
+		if got := steps(p.Plan(now)); got != want {
+			t.Errorf("released %s ago: got %q, want %q", ago, got, want)
+		}
+	}
+}
