@@ -136,6 +136,10 @@ func (s *stored) checkPlace(p *provisionrv1.PoolSpec, provider *provisionrv1.Pro
 		add("baked-again", "its image is baked again with the package manager's settings, or not at all if they are secret or templates",
 			"nothing to do: no existing machine changes")
 	}
+	if s.level == level030 && at.GetQemu() != nil && keptFollowsOther(p.GetHardware().GetDisks()) {
+		add("disk-order", "existing machines may have the file system of a kept disk on one without keep, and lose it when they are replaced",
+			"compare `lsblk -o SERIAL,MOUNTPOINT` on them with filesystems, and copy such data first")
+	}
 	if s.level >= level030 {
 		return
 	}
@@ -160,6 +164,11 @@ func (s *stored) checkPlace(p *provisionrv1.PoolSpec, provider *provisionrv1.Pro
 				"before the next replacement, check the number of "+f.GetPath()+", or name its device")
 		}
 	}
+}
+
+func keptFollowsOther(disks []*provisionrv1.Disk) bool {
+	other := slices.IndexFunc(disks, func(d *provisionrv1.Disk) bool { return !d.GetKeep() })
+	return other >= 0 && slices.ContainsFunc(disks[other:], (*provisionrv1.Disk).GetKeep)
 }
 
 func (s *stored) checkWorkflow(w *provisionrv1.Workflow, add note) {

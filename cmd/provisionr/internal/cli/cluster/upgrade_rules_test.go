@@ -47,6 +47,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{6, local + pinned, nil, "baked-again"},
 		{7, local + pinned, nil, ""},
 		{6, database, nil, ""},
+		{6, declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"), nil, "disk-order"},
 		{6, database, oldAgent, "locale"},
 		{6, byRole + pool(""), nil, "no-pool"},
 		{6, byRole + pool("roles: [db]"), nil, ""},
