@@ -174,7 +174,7 @@ test-race: ## Run the concurrent packages under the race detector
 	$(call tests,race) -short -race -timeout 20m $(CONCURRENT)
 
 # Providers change settings of the host and compare them in the end: one at a time.
-PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap
+PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer
 PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
 
 .PHONY: test-machine

@@ -7,5 +7,8 @@
 // The first pass runs beside the services. The final one is served only once the holder has stopped them and has made the file
 // system read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
 //
+// Between the two, the heir keeps checking that the data fits, and repeats the first pass now and then. If either fails, that pass is
+// no longer done, so the services are not stopped.
+//
 // Owners and ACL entries are matched by name, because system accounts get different numbers on each machine. Numbers without a name stay.
 package transfer

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -48,23 +49,48 @@ var options = []string{
 
 var errEarly = errors.New("the old machine has yet to reach this pass")
 
+// rsyncError is the first line of what a run of rsync has failed with.
+type rsyncError string
+
+func (e rsyncError) Error() string { return string(e) }
+
 // pass is the heir's work on a job.
 type pass struct {
 	Rsync
 	Job
+	// took is the duration of the last attempt. tooMuch has, by path, the bytes on the holder whose copy did not fit.
+	took    time.Duration
+	tooMuch map[string]uint64
 
 	mu       sync.Mutex
 	progress *agentv1.CopyProgress
+	// held is the holder's last answer.
+	held answer
 }
 
-// receive repeats a pass until it is done or ctx ends.
+func (r Rsync) newPass(j Job) *pass {
+	return &pass{Rsync: r, Job: j, tooMuch: map[string]uint64{}, progress: &agentv1.CopyProgress{Final: j.Order.GetFinal()}}
+}
+
+// receive makes a pass. The first one counts as done only while the data is known to fit: the servers stop no service otherwise.
 func (r Rsync) receive(ctx context.Context, j Job) {
 	select {
 	case <-j.Converged:
 	case <-ctx.Done():
 		return
 	}
-	p := &pass{Rsync: r, Job: j, progress: &agentv1.CopyProgress{Final: j.Order.GetFinal()}}
+	p := r.newPass(j)
+	for p.complete(ctx) && j.Order.GetFinal() == 0 {
+		p.watch(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		p.report(func(c *agentv1.CopyProgress) { c.Done = false })
+	}
+}
+
+// complete repeats a pass until it is done, which it reports, or ctx ends.
+func (p *pass) complete(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var reports sync.WaitGroup
 	defer reports.Wait()
@@ -76,16 +102,17 @@ func (r Rsync) receive(ctx context.Context, j Job) {
 	})
 	for pause := firstRetry; ; {
 		err := p.attempt(ctx)
+		_, short := errors.AsType[shortage](err)
 		switch {
 		case ctx.Err() != nil:
-			return
+			return false
 		case err == nil:
 			p.report(func(c *agentv1.CopyProgress) { c.Done, c.Verifying, c.Error = true, false, "" })
-			return
+			return true
 		case errors.Is(err, errEarly):
 			times.Sleep(ctx, firstRetry)
 			continue
-		case pause >= reportedRetry:
+		case short, pause >= reportedRetry:
 			p.report(func(c *agentv1.CopyProgress) { c.Error = text.Clip(err.Error(), maxError) })
 		}
 		times.Sleep(ctx, pause)
@@ -97,10 +124,11 @@ func (r Rsync) receive(ctx context.Context, j Job) {
 func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.progress.Bytes = 0
+	p.progress.Bytes, p.progress.TotalBytes = 0, 0
 	for _, path := range p.Order.GetPaths() {
-		used, _, _ := p.Filesystems.Usage(path) // The pass itself fails with this error.
-		p.progress.Bytes += used
+		usage, _ := p.Filesystems.Usage(path) // The pass itself fails with this error.
+		p.progress.Bytes += usage.Bytes
+		p.progress.TotalBytes += p.held.Used[path]
 	}
 	if edit != nil {
 		edit(p.progress)
@@ -109,6 +137,7 @@ func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 }
 
 func (p *pass) attempt(ctx context.Context) error {
+	defer func(began time.Time) { p.took = time.Since(began) }(time.Now())
 	ctx, cancel := context.WithCancel(ctx)
 	var mends sync.WaitGroup
 	defer mends.Wait()
@@ -124,7 +153,7 @@ func (p *pass) attempt(ctx context.Context) error {
 		}
 	}
 	if p.Order.GetFinal() == 0 {
-		return nil
+		return p.measure(ctx) // The pass may have taken hours.
 	}
 	p.report(func(c *agentv1.CopyProgress) { c.Verifying = true })
 	for _, path := range p.Order.GetPaths() {
@@ -137,19 +166,16 @@ func (p *pass) attempt(ctx context.Context) error {
 
 // copy brings over the files whose size or time differs.
 func (p *pass) copy(ctx context.Context, path string) error {
-	if _, _, err := p.Filesystems.Usage(path); err != nil {
+	if _, err := p.Filesystems.Usage(path); err != nil {
 		return err
 	}
 	if err := p.Filesystems.Thaw(ctx, path); err != nil {
 		return err
 	}
-	if p.Order.GetFinal() != 0 {
-		if err := unlinkDuplicates(ctx, filepath.Join(p.Root, path)); err != nil {
-			return err
-		}
+	if err := unlinkDuplicates(ctx, filepath.Join(p.Root, path)); err != nil {
+		return err
 	}
-	_, err := p.pull(ctx, path)
-	return err
+	return p.update(ctx, path)
 }
 
 // verify writes a file system out and compares it with the holder's. It mends differences once: a program may have written to a mapped
@@ -160,50 +186,58 @@ func (p *pass) verify(ctx context.Context, path string) error {
 		if err := errors.Join(p.Filesystems.Freeze(ctx, path), p.Filesystems.Thaw(ctx, path)); err != nil {
 			return err
 		}
-		differences, err := p.pull(ctx, path, "--checksum", "--dry-run", "--itemize-changes")
-		if err != nil || differences == "" {
+		var differences head
+		err := p.pull(ctx, path, &differences, "--checksum", "--dry-run", "--itemize-changes")
+		if err != nil || len(differences) == 0 {
 			return err
 		}
 		if mended {
-			return fmt.Errorf("the copy still differs after it was repeated: %s", firstLine(differences))
+			return fmt.Errorf("the copy still differs after it was repeated: %s", firstLine(string(differences)))
 		}
-		if _, err := p.pull(ctx, path, "--checksum"); err != nil {
+		if err := p.update(ctx, path, "--checksum"); err != nil {
 			return err
 		}
 	}
 }
 
-// pull runs rsync once, and returns the beginning of its output.
-func (p *pass) pull(ctx context.Context, path string, more ...string) (string, error) {
+// pull runs rsync once.
+func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...string) error {
+	var stderr head
+	args := slices.Concat(options, more, []string{"holder::data/", filepath.Join(p.Root, path) + "/"})
+	err := p.ask(ctx, path, func(conn *tls.Conn) error {
+		return runRsync(ctx, conn, args, func(cmd *exec.Cmd, socket *os.File) {
+			cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdout, &stderr, []*os.File{socket}
+		})
+	})
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		if exit.ExitCode() == vanished && p.Order.GetFinal() == 0 {
+			return nil
+		}
+		return rsyncError(cmp.Or(firstLine(string(stderr)), "rsync: "+exit.Error()))
+	}
+	return err
+}
+
+// ask connects to the holder and, if a file system fits, calls read, which may be nil.
+func (p *pass) ask(ctx context.Context, path string, read func(*tls.Conn) error) error {
 	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeWithin}}
 	dialed, err := dialer.DialContext(ctx, "tcp", p.endpoint(p.Order.GetFrom()))
 	if err != nil {
-		return "", err
+		return err
 	}
 	conn := dialed.(*tls.Conn)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if err := p.greet(conn, path); err != nil {
-		return "", err
+	if err := p.greet(conn, request{Path: path, Final: p.Order.GetFinal(), Measure: read == nil}); err != nil || read == nil {
+		return err
 	}
-	var stdout, stderr head
-	args := slices.Concat(options, more, []string{"holder::data/", filepath.Join(p.Root, path) + "/"})
-	err = runRsync(ctx, conn, args, func(cmd *exec.Cmd, socket *os.File) {
-		cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = &stdout, &stderr, []*os.File{socket}
-	})
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		if exit.ExitCode() == vanished && p.Order.GetFinal() == 0 {
-			return "", nil
-		}
-		err = errors.New(cmp.Or(firstLine(string(stderr)), "rsync: "+exit.Error()))
-	}
-	return string(stdout), err
+	return read(conn)
 }
 
 // greet asks the holder for a file system, and checks that it fits.
-func (p *pass) greet(conn *tls.Conn, path string) error {
+func (p *pass) greet(conn *tls.Conn, asked request) error {
 	var reply answer
-	err := errors.Join(conn.SetDeadline(time.Now().Add(greetWithin)), json.NewEncoder(conn).Encode(request{path, p.Order.GetFinal()}))
+	err := errors.Join(conn.SetDeadline(time.Now().Add(greetWithin)), json.NewEncoder(conn).Encode(asked))
 	if err == nil {
 		err = readLine(conn, &reply)
 	}
@@ -215,24 +249,14 @@ func (p *pass) greet(conn *tls.Conn, path string) error {
 	case reply.Early:
 		return errEarly
 	}
-	_, size, err := p.Filesystems.Usage(path)
-	if err != nil {
-		return err
-	}
-	if used := reply.Used[path]; used > size {
-		return fmt.Errorf("it has %d MiB of data, and the new disk has room for %d MiB: raise sizeGib in hardware.disks", used>>20, size>>20)
-	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.progress.TotalBytes = 0
-	for _, used := range reply.Used {
-		p.progress.TotalBytes += used
-	}
-	return nil
+	p.held = reply
+	p.mu.Unlock()
+	return p.fits(asked.Path, reply)
 }
 
 // unlinkDuplicates leaves each file of a file system its first name only. rsync restores the hard links that the holder still has, but
-// would neither break nor report one that has been broken there since the first pass.
+// would neither break nor report one that has been broken there since an earlier pass.
 func unlinkDuplicates(ctx context.Context, root string) error {
 	var device uint64
 	seen := map[uint64]bool{}

@@ -72,7 +72,7 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	if err != nil {
 		reply.Error = err.Error()
 	}
-	if err := json.NewEncoder(conn).Encode(reply); err != nil || reply.Error != "" || reply.Early {
+	if err := json.NewEncoder(conn).Encode(reply); err != nil || reply.Error != "" || reply.Early || asked.Measure {
 		return err
 	}
 	conf, err := os.CreateTemp(filepath.Join(r.Root, r.Dir), "rsyncd-*.conf")
@@ -100,16 +100,16 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	if _, err := exec.LookPath("rsync"); err != nil {
 		return answer{}, errors.New("rsync is not installed")
 	}
-	reply := answer{Used: map[string]uint64{}}
+	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}}
 	for _, path := range j.Order.GetPaths() {
-		used, _, err := r.Filesystems.Usage(path)
+		usage, err := r.Filesystems.Usage(path)
 		if err == nil && asked.Final != 0 {
 			err = r.Filesystems.Freeze(ctx, path)
 		}
 		if err != nil {
 			return answer{}, err
 		}
-		reply.Used[path] = used
+		reply.Used[path], reply.Inodes[path] = usage.Bytes, usage.Inodes
 	}
 	return reply, nil
 }

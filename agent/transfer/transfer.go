@@ -6,7 +6,9 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"time"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -26,8 +28,8 @@ type Job struct {
 
 // Filesystems are the machine's mounts.
 type Filesystems interface {
-	// Usage returns the bytes in use and the capacity. It fails unless a file system is mounted at the path.
-	Usage(path string) (used, size uint64, err error)
+	// Usage fails unless a file system is mounted at the path.
+	Usage(path string) (host.Usage, error)
 	// Freeze writes a file system out and makes it read-only. It fails while a file is open for writing.
 	Freeze(ctx context.Context, path string) error
 	// Thaw undoes Freeze, if that was called.
@@ -41,9 +43,12 @@ type Rsync struct {
 	Port int
 	// Root is the directory that all paths are below. Dir takes temporary files.
 	Root, Dir string
+
+	// Tests replace the constants of these names.
+	measureEvery, repeatEvery time.Duration
 }
 
-// Run does a job: on the holder until ctx ends, and on the heir until the pass is done. None of its processes outlives it.
+// Run does a job until ctx ends, or the heir has done the final pass. None of its processes outlives it.
 func (r Rsync) Run(ctx context.Context, j Job) error {
 	if j.Order.GetReceives() {
 		r.receive(ctx, j)

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -26,13 +27,15 @@ import (
 
 // directories stands in for mounts.
 type directories struct {
-	used, size uint64
-	freeze     func() error
+	usage  func() host.Usage
+	freeze func() error
 }
 
-func (d *directories) Usage(string) (uint64, uint64, error) { return d.used, d.size, nil }
+func (d *directories) Usage(string) (host.Usage, error)     { return d.usage(), nil }
 func (d *directories) Freeze(context.Context, string) error { return d.freeze() }
 func (d *directories) Thaw(context.Context, string) error   { return nil }
+
+func fixed(u host.Usage) func() host.Usage { return func() host.Usage { return u } }
 
 func identity(t *testing.T) (func() (*tls.Certificate, error), string) {
 	a, err := pki.NewAuthority("test", time.Now())
@@ -62,7 +65,7 @@ type pair struct {
 func newPair(t *testing.T) *pair {
 	t.Parallel()
 	p := &pair{t: t, from: t.TempDir() + "/data", to: t.TempDir() + "/data"}
-	p.old = directories{freeze: func() error { return nil }}
+	p.old = directories{usage: fixed(host.Usage{}), freeze: func() error { return nil }}
 	p.new = p.old
 	converged := make(chan struct{})
 	close(converged)
@@ -120,7 +123,7 @@ func (p *pair) connected(f func(Rsync)) {
 func (p *pair) attempt(final int64) (err error) {
 	p.holder.Order.Final, p.heir.Order.Final, p.heir.Report = final, final, func(*agentv1.CopyProgress) {}
 	p.connected(func(r Rsync) {
-		err = (&pass{Rsync: r, Job: p.heir, progress: &agentv1.CopyProgress{}}).attempt(p.t.Context())
+		err = r.newPass(p.heir).attempt(p.t.Context())
 	})
 	return err
 }
@@ -199,7 +202,7 @@ func TestResumesAfterBrokenConnection(t *testing.T) {
 	p.limit = size * 3 / 4
 	var last *agentv1.CopyProgress
 	p.heir.Report = func(c *agentv1.CopyProgress) { last = c }
-	p.connected(func(r Rsync) { check(t, r.Run(t.Context(), p.heir)) })
+	p.connected(func(r Rsync) { r.newPass(p.heir).complete(t.Context()) })
 	p.expect("large", string(content))
 	if sent := p.sent.Load(); !last.GetDone() || sent > size*5/4 {
 		t.Errorf("progress %v after %d bytes, want done after little more than %d", last, sent, size)
@@ -228,7 +231,7 @@ func TestFails(t *testing.T) {
 		"a disk that corrupts": {func(p *pair) { p.new.freeze = func() error { return p.corrupt("table") } }, "still differs"},
 		"a writer":             {func(p *pair) { p.old.freeze = func() error { return errors.New("busy") } }, "on the old machine: busy"},
 		"running services":     {func(p *pair) { p.holder.Converged = nil }, errEarly.Error()},
-		"too little space":     {func(p *pair) { p.old.used, p.new.size = 3<<20, 2<<20 }, "3 MiB of data, and the new disk has room for 2 MiB"},
+		"too little space":     {func(p *pair) { p.old.usage = fixed(host.Usage{Bytes: 3 << 20}) }, "it has 3 MiB of data"},
 		"another path":         {func(p *pair) { p.holder.Order.Paths = []string{"/other"} }, "not among the file systems"},
 		"another heir":         {func(p *pair) { p.heir.Certificate, _ = identity(p.t) }, "does not answer"},
 		"another holder":       {func(p *pair) { p.holder.Certificate, _ = identity(p.t) }, "not the other machine"},

@@ -29,6 +29,8 @@ const (
 type request struct {
 	Path  string `json:"path"`
 	Final int64  `json:"final"`
+	// Measure asks for the answer alone. An agent of 0.3.0 starts rsync all the same, which ends with the connection.
+	Measure bool `json:"measure,omitempty"`
 }
 
 // answer is the holder's. Unless it has an error or is early, rsync's protocol follows.
@@ -38,6 +40,8 @@ type answer struct {
 	Early bool `json:"early,omitempty"`
 	// Used is the space in use on each file system, by path.
 	Used map[string]uint64 `json:"used,omitempty"`
+	// Inodes are those in use. An agent of 0.3.0 sends none.
+	Inodes map[string]uint64 `json:"inodes,omitempty"`
 }
 
 // readLine decodes one line, and reads nothing beyond it.

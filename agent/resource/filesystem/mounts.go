@@ -24,10 +24,10 @@ const (
 // Mounts measures and freezes file systems for the copy of kept disks.
 type Mounts struct{ Host *host.Host }
 
-// Usage returns the bytes in use and the capacity. It fails unless a file system is mounted at the path.
-func (m Mounts) Usage(path string) (used, size uint64, err error) {
+// Usage fails unless a file system is mounted at the path.
+func (m Mounts) Usage(path string) (host.Usage, error) {
 	fs, err := m.statfs(path)
-	return (fs.Blocks - fs.Bfree) * uint64(fs.Bsize), fs.Blocks * uint64(fs.Bsize), err
+	return host.UsageOf(fs), err
 }
 
 func (m Mounts) statfs(path string) (fs syscall.Statfs_t, err error) {

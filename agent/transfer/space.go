@@ -1,0 +1,149 @@
+package transfer
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+)
+
+const (
+	// measureEvery is how old an heir's knowledge that the data fits may be.
+	measureEvery = 5 * time.Second
+	// The first pass is repeated after repeatEvery, or after restFactor times its duration if that is longer.
+	repeatEvery, restFactor = 10 * time.Minute, 10
+	mib                     = 1 << 20
+)
+
+// shortage is a lack of space or inodes, with the amounts.
+type shortage string
+
+func (s shortage) Error() string {
+	return string(s) + ": raise sizeGib in hardware.disks, or delete files on the old machine"
+}
+
+// fits compares what the holder has in a file system with the heir's room.
+func (p *pass) fits(path string, has answer) error {
+	switch room, err := p.Filesystems.Usage(path); {
+	case err != nil:
+		return err
+	case has.Used[path] > room.MaxBytes:
+		needed := (has.Used[path] + mib - 1) / mib
+		return shortage(fmt.Sprintf("it has %d MiB of data, and the new disk has room for %d MiB", needed, room.MaxBytes/mib))
+	case room.MaxInodes > 0 && has.Inodes[path] > room.MaxInodes:
+		return shortage(fmt.Sprintf("it has %d files and directories, and the new disk has inodes for %d", has.Inodes[path], room.MaxInodes))
+	}
+	return nil
+}
+
+// measure checks that each file system fits, as it is now.
+func (p *pass) measure(ctx context.Context) error {
+	for _, path := range p.Order.GetPaths() {
+		if err := p.ask(ctx, path, nil); err != nil {
+			return fmt.Errorf("cannot copy %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// watch returns when it is no longer known that a final pass would fit, or ctx ends. A slot may wait days for its turn. Numbers are
+// cheap, but only a copy shows what shared extents take, or the inodes of a holder that reports none.
+func (p *pass) watch(ctx context.Context) {
+	ctx, fail := context.WithCancel(ctx)
+	defer fail()
+	repeat := func(check func(context.Context) error, pause func() time.Duration) {
+		for times.Sleep(ctx, pause()) {
+			if check(ctx) != nil {
+				fail() // The next attempt reports the cause, if it lasts.
+			}
+		}
+	}
+	var measures sync.WaitGroup
+	measures.Go(func() { repeat(p.measure, func() time.Duration { return cmp.Or(p.measureEvery, measureEvery) }) })
+	repeat(p.attempt, func() time.Duration { return cmp.Or(p.repeatEvery, max(repeatEvery, restFactor*p.took)) })
+	measures.Wait()
+}
+
+// update runs rsync so that it needs no more room than its result. rsync goes by name, and may fill the disk before it comes to what
+// was deleted, shrunk, linked or given holes. Only then is that removed first, because changed files must then be sent whole.
+func (p *pass) update(ctx context.Context, path string, more ...string) error {
+	err := p.pull(ctx, path, io.Discard, more...)
+	// Without the second condition, data that cannot fit would be sent again and again.
+	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.heldBytes(path) < p.tooMuch[path]) {
+		if err := p.removeOutdated(ctx, path, more); err != nil {
+			return err
+		}
+		if err = p.pull(ctx, path, io.Discard, more...); p.exhausted(path, err) != nil {
+			p.tooMuch[path] = p.heldBytes(path)
+		}
+	}
+	if err == nil {
+		delete(p.tooMuch, path)
+	}
+	return cmp.Or(p.exhausted(path, err), err)
+}
+
+func (p *pass) heldBytes(path string) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.held.Used[path]
+}
+
+// exhausted returns the shortage that explains a failure of rsync, or nil. No exit code stands for one, and a file system refuses
+// writes a little before its last block.
+func (p *pass) exhausted(path string, failure error) error {
+	_, ran := errors.AsType[rsyncError](failure)
+	switch room, err := p.Filesystems.Usage(path); {
+	case !ran, err != nil:
+	case room.Bytes > room.MaxBytes-min(room.MaxBytes/50, 64*mib):
+		const format = "its %d MiB of data need more than the %d MiB of the new disk when copied"
+		return shortage(fmt.Sprintf(format, p.heldBytes(path)/mib, room.MaxBytes/mib))
+	case room.MaxInodes > 0 && room.Inodes == room.MaxInodes:
+		return shortage(fmt.Sprintf("its files and directories need more than the %d inodes of the new disk", room.MaxInodes))
+	}
+	return nil
+}
+
+var (
+	// outdated matches what rsync would delete, receive or link (rsync(1), --itemize-changes), and escaped a byte in its name.
+	outdated = regexp.MustCompile(`^(?:\*deleting  |[>h]f.{9}) (.+)$`)
+	escaped  = regexp.MustCompile(`\\#[0-3][0-7]{2}`)
+)
+
+// removeOutdated leaves only those files in the copy that the holder has too, as they are.
+func (p *pass) removeOutdated(ctx context.Context, path string, more []string) error {
+	root, err := os.OpenRoot(filepath.Join(p.Root, path))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	list, w := io.Pipe()
+	var removals sync.WaitGroup
+	defer removals.Wait()
+	defer w.Close()
+	removals.Go(func() {
+		defer list.Close()
+		for lines := bufio.NewScanner(list); lines.Scan(); {
+			if item := outdated.FindStringSubmatch(lines.Text()); item != nil {
+				// New files are listed too. What cannot be removed is left to rsync.
+				_ = root.Remove(escaped.ReplaceAllStringFunc(item[1], unescape))
+			}
+		}
+	})
+	return p.pull(ctx, path, w, append([]string{"--dry-run", "--out-format=%i %n"}, more...)...)
+}
+
+func unescape(s string) string {
+	b, _ := strconv.ParseUint(s[2:], 8, 8) // The pattern admits only bytes.
+	return string([]byte{byte(b)})
+}
