@@ -62,6 +62,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		f := &filesystem{host: h, want: want, pool: pool, records: made, kind: cmp.Or(want.Type, defaultType), label: labelFor(want), all: s.Pool.GetFilesystems(), unit: host.UnitForPath(want.Path, "mount"), identify: identifyController}
 		f.mayBeFrozen = s.Machine.GetCopy().GetFinal() != 0
+		f.mayBeMissing = f.mayBeFrozen && !s.Machine.Copy.Receives && !slices.Contains(s.Machine.Copy.Paths, want.Path)
 		mounts.wanted[f.unit] = true
 		for _, other := range s.Pool.Filesystems {
 			if strings.HasPrefix(want.Path, other.Path+"/") {
@@ -89,6 +90,9 @@ type filesystem struct {
 	after       []string
 	// mayBeFrozen is set during the final pass of a copy.
 	mayBeFrozen bool
+	// mayBeMissing is set if the machine has stopped its services and only has to send other file systems. One that was started to
+	// fetch a slot's data lacks the disks that the pool has got since, and the final pass waits until it has converged.
+	mayBeMissing bool
 	// identify asks the controller of an NVMe disk.
 	identify func(*os.File) ([]byte, error)
 }
@@ -131,6 +135,8 @@ func (f *filesystem) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	switch {
+	case p.missing != "" && f.mayBeMissing:
+		return converge.Diff{}, nil
 	case p.missing != "":
 		return converge.Diff{Text: p.missing}, nil
 	case p.make:

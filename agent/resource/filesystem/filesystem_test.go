@@ -263,6 +263,22 @@ func TestAnotherNameAfterABoot(t *testing.T) {
 	}
 }
 
+func TestFinalPassNeedsOnlyTheDisksThatItSends(t *testing.T) {
+	m := newMachine(t)
+	pool := &agentv1.PoolComponent{Filesystems: []*agentv1.Filesystem{{Path: "/added", Disk: 2}}}
+	for order, needed := range map[*agentv1.Copy]bool{
+		{Paths: []string{"/data"}, Final: 1}:                 false,
+		{Paths: []string{"/data"}}:                           true,
+		{Paths: []string{"/added"}, Final: 1}:                true,
+		{Paths: []string{"/data"}, Final: 1, Receives: true}: true,
+	} {
+		r := New(&desired.State{Machine: &agentv1.MachineComponent{Copy: order}, Pool: pool}, &m.host)[0]
+		if d := check(t, r); (d != "") != needed {
+			t.Errorf("with %v the difference is %q, want one: %t", order, d, needed)
+		}
+	}
+}
+
 func TestDiskThatIsNotThere(t *testing.T) {
 	m := newMachine(t)
 	for want, f := range map[string]*agentv1.Filesystem{"disk 2 is not there": {Disk: 2}, "/dev/vdz is not there": {Device: "/dev/vdz"}} {
