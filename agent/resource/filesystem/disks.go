@@ -75,7 +75,11 @@ func disks(h *host.Host, own map[string]bool, identify func(*os.File) ([]byte, e
 		if slices.ContainsFunc(virtual, func(begin string) bool { return strings.HasPrefix(name, begin) }) {
 			continue
 		}
-		if own[name] || number(root, name, "size") == 0 || number(root, name, "ro") == 1 || number(root, name, "removable") == 1 {
+		if own[name] || number(root, name, "ro") == 1 || number(root, name, "removable") == 1 {
+			continue
+		}
+		// Such as cloud-init's seed, whose serial would also keep the data disks from being sorted by theirs.
+		if number(root, name, "size")*sector < minDevice {
 			continue
 		}
 		// Instance storage is not part of hardware.disks, and is empty after each stop.

@@ -279,6 +279,20 @@ func TestFinalPassNeedsOnlyTheDisksThatItSends(t *testing.T) {
 	}
 }
 
+// With qemu, kept disks are on virtio, and the others on NVMe with cloud-init's seed, which does not show as read-only there.
+func TestSeedIsNoDataDisk(t *testing.T) {
+	m := newMachine(t)
+	m.disk("nvme1n1", "data0", 8)
+	m.disk("vdb", "data1", 8)
+	m.disk("nvme2n1", "seed", 1)
+	m.write("sys/devices/nvme2n1/size", "752\n")
+	for i, want := range []string{"on /dev/nvme1n1", "on /dev/vdb", "disk 3 is not there"} {
+		if d := check(t, m.resource(&agentv1.Filesystem{Disk: uint32(i + 1)})); !strings.Contains(d, want) {
+			t.Errorf("disk %d: got %q, want %q", i+1, d, want)
+		}
+	}
+}
+
 func TestDiskThatIsNotThere(t *testing.T) {
 	m := newMachine(t)
 	for want, f := range map[string]*agentv1.Filesystem{"disk 2 is not there": {Disk: 2}, "/dev/vdz is not there": {Device: "/dev/vdz"}} {
