@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
 	"github.com/provisionr/provisionr/e2e/support/providertest"
@@ -21,10 +22,12 @@ type disturbance struct {
 	after time.Duration
 }
 
-// TestConverges disturbs a world at random; once the disturbances end, it becomes what was asked for last.
+// TestConverges disturbs a world at random; once the disturbances end, it becomes what was asked for last. Some runs are
+// repeated, to show that the seed decides them.
 func TestConverges(t *testing.T) {
 	kinds := []string{"scale", "kill", "remove instance", "delete machine", "crash", "lose responses", "no provider", "hardware", "notice", "duplicate",
 		"no capacity", "surge", "depose", "new kernel"}
+	runs := 0
 	rapid.Check(t, func(rt *rapid.T) {
 		var happens []disturbance
 		for range rapid.IntRange(1, 8).Draw(rt, "disturbances") {
@@ -33,18 +36,24 @@ func TestConverges(t *testing.T) {
 				after: time.Duration(rapid.IntRange(0, 30000).Draw(rt, "after")) * time.Millisecond,
 			})
 		}
+		order := rapid.Uint64Min(1).Draw(rt, "order")
 		// A bubble that fails ends the test at once: there are no smaller cases, and the seed is in this log.
 		defer func() {
 			if t.Failed() {
-				t.Logf("it did not converge after %v", happens)
+				t.Logf("it did not converge after %v in order %d", happens, order)
 			}
 		}()
-		disturbed(t, happens)
+		history := disturbed(t, order, happens)
+		if runs++; runs%5 == 0 {
+			if diff := cmp.Diff(history, disturbed(t, order, happens)); diff != "" {
+				t.Fatalf("the same seed gave another run:\n%s", diff)
+			}
+		}
 	})
 }
 
-func disturbed(t *testing.T, happens []disturbance) {
-	inWorld(t, func(ctx context.Context, w *world) {
+func disturbed(t *testing.T, order uint64, happens []disturbance) (history []string) {
+	inOrder(t, order, func(ctx context.Context, w *world) {
 		size, cpus, surge := uint32(3), uint32(0), uint32(0)
 		apply := func() {
 			w.Pool("web", size, func(s *provisionrv1.PoolSpec) {
@@ -56,6 +65,7 @@ func disturbed(t *testing.T, happens []disturbance) {
 		s := w.Start(ctx, nil)
 		for _, d := range happens {
 			time.Sleep(d.after)
+			w.Yield("disturbance")
 			w.holders(t)
 			instances := w.cloud.Instances()
 			var victim string
@@ -124,5 +134,7 @@ func disturbed(t *testing.T, happens []disturbance) {
 		})
 		w.Remove("pools", "web")
 		w.Until("all is gone", w.Empty("web"))
+		history = w.History()
 	})
+	return history
 }

@@ -22,6 +22,12 @@ type world struct {
 // inWorld runs f in a bubble of its own time with the agents at work.
 func inWorld(t *testing.T, f func(ctx context.Context, w *world)) {
 	t.Helper()
+	inOrder(t, 0, f)
+}
+
+// inOrder is inWorld with a reconciletest.Config.Order.
+func inOrder(t *testing.T, order uint64, f func(ctx context.Context, w *world)) {
+	t.Helper()
 	w := &world{cloud: &providertest.Cloud{
 		Latency: 20 * time.Millisecond, Capabilities: provider.Capabilities{SettleWindow: 3 * time.Second},
 	}}
@@ -30,6 +36,7 @@ func inWorld(t *testing.T, f func(ctx context.Context, w *world)) {
 		Objects: []*provisionrv1.Object{
 			reconciletest.ProviderObject("local"), reconciletest.NetworkObject("local", "local", "10.88.0.0/24", true),
 		},
+		Order:     order,
 		Instances: w.instances,
 		Check:     func(*reconciletest.World) { w.holders(t) },
 	}, func(ctx context.Context, inner *reconciletest.World) {

@@ -82,10 +82,16 @@ func (w *World) Changed() <-chan struct{} {
 
 // Connect begins or ends the session of a machine's agent.
 func (w *World) Connect(id string, connected bool) {
+	if w.setSession(id, connected) {
+		w.Yield("connected")
+	}
+}
+
+func (w *World) setSession(id string, connected bool) (changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.sessions[id] == connected {
-		return
+		return false
 	}
 	if connected {
 		w.sessions[id] = true
@@ -94,6 +100,7 @@ func (w *World) Connect(id string, connected bool) {
 	}
 	close(w.changed)
 	w.changed = make(chan struct{})
+	return true
 }
 
 // Break selects the slots whose machines boot but never hold a session.
@@ -142,6 +149,7 @@ func (w *World) RunAgents(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		w.Yield("agents")
 		running := map[string]bool{}
 		for _, i := range w.Instances() {
 			if i.Running && !running[i.MachineID] && !w.away(i.MachineID) {
@@ -150,7 +158,7 @@ func (w *World) RunAgents(ctx context.Context) {
 			}
 		}
 		connected, _ := w.Connected()
-		for id := range connected {
+		for _, id := range slices.Sorted(maps.Keys(connected)) {
 			if !running[id] || w.isBroken(w.Read().Machine(id).GetSpec().GetSlot()) {
 				w.Connect(id, false)
 			}

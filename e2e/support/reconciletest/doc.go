@@ -20,5 +20,5 @@
 // be given an http.Client whose transport calls the test server's handler directly, or over net.Pipe: an idle connection
 // of the real network would stop the clock for good.
 //
-// Nothing here is random: what varies between runs comes from the providers and from the test's hooks.
+// Machines' IDs and the order of goroutines vary between runs, unless Config.Order decides them.
 package reconciletest

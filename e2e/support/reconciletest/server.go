@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/reconcile"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -44,6 +45,9 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 	}
 	var registry provider.Registry
 	for name, p := range providers {
+		if w.Order != 0 {
+			p = ordered{p.(*sim.Provider), w, name}
+		}
 		registry.Set(name, s.mortal(p))
 	}
 	c := reconcile.Config{
@@ -70,6 +74,7 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 		defer close(s.done)
 		_ = loop.Run(s.lost)
 	}()
+	w.Yield("started")
 	return s
 }
 
@@ -120,6 +125,7 @@ func (s *Server) VerifyLeader(context.Context) error {
 
 // Do implements reconcile.Leadership.
 func (s *Server) Do(ctx context.Context, caller *provisionrv1.Caller, _ string, c *raftlogv1.Command) (*provisionrv1.Version, error) {
+	s.world.yieldFor(c)
 	if err := s.VerifyLeader(ctx); err != nil {
 		return nil, errs.New(errs.Unavailable, "cannot commit: %w", err)
 	}
@@ -131,6 +137,7 @@ func (s *Server) Do(ctx context.Context, caller *provisionrv1.Caller, _ string, 
 
 // Ask implements reconcile.Agents.
 func (s *Server) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	s.world.Yield("ask", id)
 	if err := s.alive(); err != nil {
 		return nil, err
 	}

@@ -70,6 +70,9 @@ type Config struct {
 	Check func(*World)
 	// Patience is how long Until waits in the world's time. Default: an hour.
 	Patience time.Duration
+	// Order decides the order of all that happens at once, and the IDs of machines: see [World.Yield]. It needs simulated providers.
+	// Default: the Go scheduler decides.
+	Order uint64
 }
 
 // World is a cluster. Its methods may be called from any goroutine of its bubble.
@@ -78,9 +81,10 @@ type World struct {
 	t     testing.TB
 	store *state.Store
 
-	mu    sync.Mutex
-	fsm   *fsm.FSM
-	index uint64
+	mu      sync.Mutex
+	fsm     *fsm.FSM
+	index   uint64
+	history []string
 	// sessions are the connected agents; changed is closed at each change.
 	sessions map[string]bool
 	changed  chan struct{}
@@ -106,6 +110,9 @@ func Run(t *testing.T, c Config, f func(ctx context.Context, w *World)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
+		if c.Order != 0 {
+			defer time.Sleep(time.Second) // Nothing interrupts a yield.
+		}
 		defer cancel()
 		w := New(t, c)
 		if !c.NoAgents {
@@ -186,6 +193,7 @@ func (w *World) Edit(edit func(*state.Store)) {
 
 // DoAs is Do on behalf of a caller.
 func (w *World) DoAs(caller *provisionrv1.Caller, command *raftlogv1.Command) error {
+	defer w.Yield("committed") // Those who watch the state go first.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index++
@@ -198,6 +206,9 @@ func (w *World) DoAs(caller *provisionrv1.Caller, command *raftlogv1.Command) er
 	results := w.fsm.Apply(w.index, entry)
 	if len(results) != 1 {
 		return fmt.Errorf("the state machine stopped: %w", w.fsm.Stopped())
+	}
+	if w.Order != 0 {
+		w.history = append(w.history, fmt.Sprintf("%s %T: %v", time.Now().Format(time.StampNano), command.GetKind(), results[0].Err))
 	}
 	if err := results[0].Err; err != nil {
 		return err
