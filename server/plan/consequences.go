@@ -53,7 +53,9 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		}
 	}
 	for _, o := range outcomes {
-		r.describeDisks(then, o, said.of(o.slot), c)
+		if r.describeDisks(then, o, said.of(o.slot), c); o.stays {
+			r.describeInterim(then, o.To.GetIndex(), &said, c)
+		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
 			r.deleteMachine(o.machine, c)
 			deleted++
@@ -65,7 +67,15 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		if end := decide(future, then, heir); !o.stays || end.Differs != "" {
 			lines.add("delete the replacement of %s", o.slot)
 			r.loseMachine(ReplacementDeleted, heir)
+			if o.stays && replacement.Interim(future, then, o.To.GetIndex()) != nil {
+				said.of(o.slot)(&c.Warnings, "the replacement of SLOTS may still take over before the waves bring this change")
+			}
 			lost.add("the replacement of %s at provider %s is deleted before it takes over, with %s", o.slot, heir.GetSpec().GetProvider(), end.Loss())
+		}
+	}
+	for n := range then.GetSpec().GetScaling().GetMax() {
+		if !state.Stays(then, n+1) {
+			r.describeInterim(then, n+1, &said, c) // Scaling adds it without a plan.
 		}
 	}
 	said.write()

@@ -20,7 +20,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
 	}
 	for _, d := range o.Disks {
-		changes := !slices.Contains(o.was.Disks, d)
+		changes := !slices.Contains(o.was.Disks, d) || o.was.Block != nil
 		lose := func(kind LossKind, at, format string) {
 			if say(&c.Losses, format, d, at); changes {
 				r.lose(kind, c.Name, fmt.Sprint(o.slot, d))

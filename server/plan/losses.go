@@ -42,7 +42,7 @@ func (b *bySlots) of(slot string) sayer {
 
 func (b *bySlots) write() {
 	for _, s := range b.order {
-		*s.list = append(*s.list, strings.Replace(s.text, "\x00", text.Few(b.slots[s]), 1))
+		*s.list = append(*s.list, strings.Replace(s.text, "\x00", text.Few(distinct(b.slots[s])), 1))
 	}
 }
 

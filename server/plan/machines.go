@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -46,6 +47,21 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 
 func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replacement.Replacement {
 	return replacement.Decide(s, replacement.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
+}
+
+// describeInterim says what comes of a machine that a slot gets before the change reaches it.
+func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots, c *provisionrv1.Change) {
+	o := outcome{slot: state.SlotNamed(c.Name, n), machine: replacement.Interim(r.After, pool, n), stays: true}
+	if o.machine == nil {
+		return
+	}
+	say := said.of(o.slot)
+	o.Replacement, o.was = decide(r.After, pool, o.machine), replacement.Of(r.After, o.machine, time.Time{})
+	if o.Differs != "" {
+		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",
+			o.Loss(), o.Differs)
+	}
+	r.describeDisks(pool, o, say, c)
 }
 
 // Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.

@@ -74,3 +74,25 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 	last.Fqdn = slot + "." + s.Zone(last.Zone).GetSpec().GetDomain()
 	return last
 }
+
+// Interim returns the [Successor] that a slot may get before the waves bring it the pool's newest generation, or nil.
+func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
+	braked := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
+	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || !braked && !s.HasMachines(pool.GetMetadata().GetName()) {
+		return nil
+	}
+	return Successor(s, pool, index)
+}
+
+// Successor returns, as if it served already, the machine that a slot is about to get with the generation that it has now, or nil.
+func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
+	holder := s.Machine(s.Slot(state.SlotNamed(pool.GetMetadata().GetName(), index)).GetHolder())
+	generation := state.Wanted(pool, holder)
+	r := Decide(s, Slot{Pool: s.PoolAt(pool, generation), Index: index, Old: holder})
+	stays := holder != nil && holder.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && r.Differs == ""
+	if stays || r.Block.Ambiguous() {
+		return nil
+	}
+	status := &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, ProvenGeneration: generation, Release: generation}
+	return &provisionrv1.Machine{Spec: r.To, Status: status}
+}

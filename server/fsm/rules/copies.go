@@ -38,11 +38,17 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 		return nil
 	}
 	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
-		blockWith := func(p *provisionrv1.Pool) *replacement.Block {
-			return replacement.Decide(s, replacement.Slot{Pool: p, Index: slot.GetIndex(), Old: s.Machine(slot.GetHolder())}).Block
+		machines := []*provisionrv1.Machine{s.Machine(slot.GetHolder())}
+		if next := replacement.Successor(s, present, slot.GetIndex()); next != nil && machines[0] != nil {
+			machines = append(machines, next) // It may have the data by the time that the change arrives.
 		}
-		if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
-			return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
+		for _, m := range machines {
+			blockWith := func(p *provisionrv1.Pool) *replacement.Block {
+				return replacement.Decide(s, replacement.Slot{Pool: p, Index: slot.GetIndex(), Old: m}).Block
+			}
+			if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
+				return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
+			}
 		}
 	}
 	return nil
