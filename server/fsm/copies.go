@@ -25,8 +25,12 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
 	halted := fmt.Sprintf("%s stays at %s and starts its services again: %s", m.GetSpec().GetSlot(), state.PlaceOf(m), c.GetReason())
-	if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {
-		return err
+	// A change that came during the turn may have made the heir outdated, and has yet to be tried.
+	overtaken := a.Pool(m.GetSpec().GetPool()).GetRollout().GetSince().AsTime().After(s.GetSince().AsTime())
+	if !overtaken || a.FeatureLevel() < state.LevelMounts {
+		if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {
+			return err
+		}
 	}
 	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, "the copy of its data was given up", a.now, nil
 	s.Standby = nil

@@ -131,6 +131,9 @@ func (b *budget) makeMovers(p *planner, slots []*slot, surge int) {
 			switch {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
+				if !braked && s.holder.GetStatus().GetPhase() == draining { // The waves wait for a machine that leaves.
+					p.add(Action{Op: Release, Pool: b.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
+				}
 			case braked && s.holder.GetStatus().GetPhase() != draining:
 			case serves(s) && (surge >= s.Surge || !r.KnowsLast()), !serves(s) && repairs >= max(1, b.safety.maxUnavailable):
 			case !b.hasRoom(p, s, wanted):
