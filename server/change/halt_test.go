@@ -7,6 +7,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
 )
 
 func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
@@ -41,6 +43,15 @@ func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 		fail(&p.Slots[0], crashLoop, "it exits", now)
 		if got := steps(p.Plan(now)); got != want {
 			t.Errorf("released %s ago: got %q, want %q", ago, got, want)
+		}
+	}
+}
+
+func TestATurnInAHaltRepairsOnlyTheFailedSlotWithTheChange(t *testing.T) {
+	p := change.Pool{Halted: "zk-1 fails", Failed: "zk-1", Unproven: map[uint64]bool{2: true}}
+	for name, want := range map[string]bool{"zk-1": false, "zk-2": true} {
+		if got := p.Withholds(poolview.Slot{Name: name, Wanted: 2, Proven: 1, Turn: &provisionrv1.Turn{}}); got != want {
+			t.Errorf("%s: withheld: got %t, want %t", name, got, want)
 		}
 	}
 }

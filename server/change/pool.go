@@ -73,7 +73,9 @@ func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
 
 // Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
 func (p Pool) Withholds(s poolview.Slot) bool {
-	return (p.Paused != "" || p.Halted != "") && p.Unproven[s.Wanted] && s.Proven != s.Wanted && s.Turn == nil
+	// A pause lets a turn finish. In a halt, a turn may be that of a run, and is no leave to apply the change.
+	braked := p.Paused != "" && s.Turn == nil || p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
+	return braked && p.Unproven[s.Wanted] && s.Proven != s.Wanted
 }
 
 // Slot is a slot of the pool's view, with what only the leader knows of it.
