@@ -34,6 +34,9 @@ func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseP
 			WithHint("use `provisionr delete` to delete its machines or pools")
 	}
 	resp := &provisionrv1.LoseProviderResponse{Machines: machinesAt(snapshot, req.Name), Reason: why.Error(), Version: snapshot.Version()}
+	if slots := disksAt(snapshot, req.Name, resp.Machines); len(slots) > 0 {
+		resp.Reason += "; the kept disks of " + text.Few(slots) + " are there without a machine, and their data is given up too"
+	}
 	if req.DryRun {
 		return resp, nil
 	}
@@ -72,6 +75,16 @@ func machinesAt(snapshot *state.Snapshot, provider string) []string {
 		}
 	}
 	slices.Sort(slots)
+	return slots
+}
+
+// disksAt returns the slots whose current data is at a provider, other than those of a sorted list.
+func disksAt(snapshot *state.Snapshot, provider string, except []string) (slots []string) {
+	for home := range snapshot.DiskHomes() {
+		if _, listed := slices.BinarySearch(except, home.GetSlot()); !listed && home.GetProvider() == provider && !home.GetReleased() {
+			slots = append(slots, home.GetSlot())
+		}
+	}
 	return slots
 }
 

@@ -49,7 +49,7 @@ func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error
 		names, err = p.selectMachines(p.spec().GetMachines())
 	}
 	if err == nil && len(names) == 0 {
-		return nil, p.checkEmpty(p.spec().GetMachines())
+		err = p.checkEmpty(p.spec().GetMachines())
 	}
 	for _, name := range names {
 		id := p.snapshot.MachineNamed(name).GetMetadata().GetName()
