@@ -208,7 +208,7 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 
 .PHONY: test-long
 test-long: released test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
-	@tools/stages build lint test-all-race test-machine-long simulate fault-runs test-power test-openstack test-api test-tofu \
+	@tools/stages build lint test-all-race test-machine-long simulate walk fault-runs test-power test-openstack test-api test-tofu \
 		test-releases test-keycloak test-collector test-libvirt
 
 .PHONY: test-all-race
@@ -268,6 +268,10 @@ test-libvirt: test-prerequisites ## Test the libvirt plugin with a real libvirtd
 .PHONY: simulate
 simulate: ## Run the whole system under faults in virtual time: RUNS runs (default 10) of about an hour from SEED
 	tools/simulate/run
+
+.PHONY: walk
+walk: ## Let a random operator try features together: new seeds for FOR (default 10m), or from SEED
+	GOGC=800 go test -count=1 -v -timeout 0 -run TestSeeds ./e2e/walk -seeds 1 -seed $${SEED:-$$(date +%s)000} -for $${FOR:-10m}
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)

@@ -1,0 +1,108 @@
+package walk
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"google.golang.org/genproto/googleapis/api/annotations"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// exempt gives the reasons for which methods, fields, or all fields of a message are not in the walk.
+var exempt = map[string][]string{
+	"it changes nothing": {"PlanMachines", "VerifyPool", "SaveSnapshot", "ExportAuditTrail", "CaptureProfile", "SendTestNotice"},
+	"it concerns people's access, and no pool": {
+		"BeginSignIn", "FinishSignIn", "DeleteUser", "IssueCertificate", "RevokeCertificate", "SignSshKey", "CreateToken", "DeleteToken",
+		"EndSession", "CreateSignInLink",
+	},
+	"it concerns a zone, and no pool":                {"PutRecord", "DeleteRecord", "RollZoneKey", "ActivateZoneKey"},
+	"it is refused for what a pool uses":             {"DeleteVpn", "DeleteSecret"},
+	"it only decides whether a schedule starts runs": {"SteerWorkflow"},
+	"it needs real servers, with Raft and keys": {
+		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "SetLogLevel",
+	},
+	"it needs a real agent":                                      {"AdoptMachine", "UpgradeAgents"},
+	"it is resolved before a request is made":                    {"PoolSpec.extends"},
+	"the simulated cloud has no such images":                     {"Image.parameter", "Image.family", "Image.url", "Image.sha256"},
+	"it needs a network; the walk's demand comes from a command": {"Demand.url", "Demand.field", "Demand.secret", "Demand.user"},
+	"the walk sets one, whose details only agents or the DNS server act on": {
+		"Repository", "Package", "Download", "File", "UserAccount", "Group", "Ssh", "KernelModule", "Swap", "Networking", "PoolVpn",
+		"OsPolicy", "Ntp", "Firewall", "Service", "Command", "Timer", "ServiceCertificate", "Check", "StaticRecord",
+	},
+	"the model's disks have no devices or partitions": {"Filesystem.device", "Filesystem.partition"},
+}
+
+func isExempt(name string) bool {
+	return slices.Contains(slices.Concat(slices.Collect(maps.Values(exempt))...), name)
+}
+
+func TestEveryVerbIsWalked(t *testing.T) {
+	counts := play(t, readScript("testdata/every-verb.txt")).counts
+	for _, v := range verbs() {
+		if counts["steps: "+v.name] == 0 {
+			t.Errorf("%q does not succeed in testdata/every-verb.txt", v.name)
+		}
+	}
+	protoregistry.GlobalFiles.RangeFilesByPackage("provisionr.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			methods := file.Services().Get(i).Methods()
+			for k := range methods.Len() {
+				name := string(methods.Get(k).Name())
+				reads := proto.GetExtension(methods.Get(k).Options(), annotations.E_Http).(*annotations.HttpRule).GetGet() != ""
+				if !reads && (counts["calls: "+name] > 0) == isExempt(name) {
+					t.Errorf("method %s needs either a verb or an exemption", name)
+				}
+			}
+		}
+		return true
+	})
+}
+
+func TestEveryFieldIsWalked(t *testing.T) {
+	counts := map[string]int{}
+	for _, pattern := range slices.Compact(slices.Concat(slices.CompactFunc(slices.Clone(edits), slices.Equal)...)) {
+		for _, e := range expand(pattern) {
+			r := play(t, []string{"order 1", "apply db " + e})
+			if r.counts["steps: apply"] == 0 || r.broken != "" {
+				t.Errorf("a new pool with %q is refused or fails: %s %s", e, r.broken, r.detail)
+			}
+			maps.Copy(counts, r.counts)
+		}
+	}
+	var check func(protoreflect.MessageDescriptor)
+	check = func(m protoreflect.MessageDescriptor) {
+		if m == nil || m.ParentFile().Package() != "provisionr.v1" || isExempt(string(m.Name())) {
+			return
+		}
+		for i := range m.Fields().Len() {
+			f := m.Fields().Get(i)
+			if name := fieldName(f); (counts["fields: "+name] > 0) == isExempt(name) {
+				t.Errorf("field %s needs either an edit or an exemption", name)
+			}
+			check(spec.ValueOf(f).Message())
+		}
+	}
+	check(new(provisionrv1.PoolSpec).ProtoReflect().Descriptor())
+}
+
+func fieldName(f protoreflect.FieldDescriptor) string {
+	return string(f.Parent().Name() + "." + f.Name())
+}
+
+// countFields counts those that are set in a spec which the servers have accepted.
+func (w *walk) countFields(s *provisionrv1.PoolSpec) {
+	_ = protorange.Range(s.ProtoReflect(), func(at protopath.Values) error {
+		if f := at.Index(-1).Step.FieldDescriptor(); f != nil {
+			w.count("fields", fieldName(f))
+		}
+		return nil
+	})
+}

@@ -1,0 +1,167 @@
+package walk
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+)
+
+// disk is a data disk. A file system's label is the last part of each path that it ever has.
+type disk struct {
+	slot, provider string
+	number         uint32
+	kept           bool
+	label          string
+	// stamp identifies the last write, of which no two are alike. It is 0 on an empty disk.
+	stamp int
+	// writtenOff is the machine that may still write here, although the slot has gone on without this disk.
+	writtenOff *machine
+}
+
+// torn is the stamp of half a copy.
+const torn = -1
+
+func diskKey(provider, slot string, set, number uint32) string {
+	return fmt.Sprintln(provider, slot, set, number)
+}
+
+func (d *disk) String() string {
+	return fmt.Sprintf("{disk %d at %s, kept %t, %q, write %d}", d.number, d.provider, d.kept, d.label, d.stamp)
+}
+
+// volume is one file system of a slot, on whichever disk.
+type volume struct {
+	// The last write, where it went and who made it.
+	stamp int
+	on    *disk
+	by    *machine
+	// The operator has accepted that it starts empty, or with older data.
+	mayBeLost, mayBeOutdated bool
+}
+
+// slot is the data of a slot, and what the operator knows of it since its pool last settled.
+type slot struct {
+	volumes map[string]*volume
+	// mayGo means that the loss of its machine was accepted, and mayWait that a plan warned of a wait.
+	mayGo, mayWait bool
+	faults         int
+}
+
+var labels = []string{"data", "wal"}
+
+func (w *walk) slot(name string) *slot {
+	if w.slots[name] == nil {
+		w.slots[name] = &slot{volumes: map[string]*volume{}}
+		for _, label := range labels {
+			w.slots[name].volumes[label] = &volume{}
+		}
+	}
+	return w.slots[name]
+}
+
+// write has a machine's service check that each file system has the slot's last write, and add one.
+func (w *walk) write(m *machine) {
+	m.served = true
+	for _, d := range m.disks {
+		if d.writtenOff == m || !m.hasMounted(d) {
+			continue
+		}
+		v := w.slot(m.slot).volumes[d.label]
+		if d.stamp != v.stamp {
+			w.checkLoss(m, d, v)
+			if v.by != m && v.on != nil {
+				v.on.writtenOff = v.by
+			}
+		} else if v.by != m && v.on != nil {
+			w.count("seen", "data that reached the next machine")
+		}
+		w.stamp++
+		d.stamp, v.stamp, v.on, v.by = w.stamp, w.stamp, d, m
+	}
+}
+
+func (m *machine) hasMounted(d *disk) bool {
+	for _, mounted := range m.mounts {
+		if mounted == d {
+			return true
+		}
+	}
+	return false
+}
+
+// checkLoss judges a service that finds something else on a disk than the last write.
+func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
+	const found = "%s (%.6s) serves from %v, but write %d went to %v"
+	switch {
+	case d.stamp == torn:
+		w.fail("a service starts on half a copy", found, m.slot, m.id, d, v.stamp, v.on)
+	case d.stamp != 0 && !v.mayBeOutdated:
+		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.on)
+	case d.stamp != 0:
+		w.count("seen", "named returns of outdated data")
+	case !v.on.kept: // It goes with its machine, which checkDeletion judges.
+	case !v.mayBeLost:
+		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.on)
+	default:
+		w.count("seen", "named losses of kept data")
+	}
+}
+
+// checkDeletion judges the end of a machine, and so of all that it had outside kept disks.
+func (w *walk) checkDeletion(m *machine) {
+	switch {
+	case !m.served, m.doomed:
+	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].turnsOver:
+		w.count("seen", "named losses of machines")
+	default:
+		w.fail("a machine is deleted unannounced", "%s (%.6s): %s", m.slot, m.id, w.Read().Machine(m.id).GetStatus().GetReason())
+	}
+}
+
+// giveUp accepts the loss of all that a slot has.
+func (s *slot) giveUp() {
+	s.mayGo = true
+	for _, v := range s.volumes {
+		v.mayBeLost = true
+	}
+}
+
+// needed reports whether a disk is the only one with a last write whose loss nobody has accepted.
+func (w *walk) needed(d *disk) bool {
+	v := w.slot(d.slot).volumes[d.label]
+	for _, other := range w.disks {
+		if other != d && other.stamp == d.stamp {
+			return false
+		}
+	}
+	return d.kept && d.stamp > 0 && v.stamp == d.stamp && !v.mayBeLost
+}
+
+// tidy deletes the disks that a provider's audit calls superseded.
+func (w *walk) tidy(at string) error {
+	audit, err := w.AuditProvider(w.ctx, &provisionrv1.AuditProviderRequest{Name: at})
+	if err != nil {
+		return err
+	}
+	kept, err := provider.KeptDisks(w.ctx, w.Providers[at], "")
+	for _, k := range kept {
+		superseded := func(e *provisionrv1.AuditEntry) bool {
+			return e.ProviderId == k.Id && strings.Contains(e.State, "superseded")
+		}
+		if !slices.ContainsFunc(audit.Entries, superseded) {
+			continue
+		}
+		if _, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: at + "/" + k.Id}); err != nil {
+			return err
+		}
+		key := diskKey(at, k.Slot, k.Set, k.Number)
+		if d := w.disks[key]; d != nil && w.needed(d) {
+			w.fail("the only copy is called superseded", "%s: %v", k.Slot, d)
+		}
+		delete(w.disks, key)
+	}
+	return err
+}

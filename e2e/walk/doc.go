@@ -1,0 +1,13 @@
+// Package walk tests features where they meet: a random operator uses every verb and field that changes a pool, while machines die, clouds
+// fail and leaders change.
+//
+// The API, plans, the state machine, the control loop, desired states, workflows and baking are the product's, in virtual time. Raft, the
+// network and the agents are not: a model acts on each machine's desired state, and its service stamps the disks that it has mounted.
+// The checks know nothing of how the servers decide. They compare what users are told with what happens to machines and disks:
+//
+//   - No service starts without its slot's latest kept data, and no machine that has served is deleted, unless a plan or a fault said so.
+//   - What a plan predicts happens, and a command or run reaches each slot once, or names it.
+//   - Once faults stop, every pool settles, or waits with a true reason and a command that ends the wait.
+//
+// A seed yields a script, and a script decides its run. One that fails is shrunk and printed; in testdata it becomes a test.
+package walk

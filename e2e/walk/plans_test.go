@@ -1,0 +1,194 @@
+package walk
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// pool is what the operator knows of a pool.
+type pool struct {
+	name string
+	// spec is the last one seen, which outlasts the pool.
+	spec *provisionrv1.PoolSpec
+	// turnsOver means that a plan has announced a rule by which machines are deleted later.
+	turnsOver bool
+	// troubled means that something has happened since it last settled for which a rollout may halt.
+	troubled bool
+	// predictions are those of the plan that led to generation.
+	generation  uint64
+	predictions []prediction
+}
+
+// prediction is a line of a plan, and a test of whether it has come true.
+type prediction struct {
+	line  string
+	holds func() bool
+}
+
+// What the operator understands of the sentences of plans and answers.
+var (
+	slotName    = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
+	machineGoes = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
+	machinesGo  = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
+	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
+	dataReturns = regexp.MustCompile(`gets the outdated kept disk (\d)(?: \((\S+)\))?`)
+	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
+	movesTo     = regexp.MustCompile(`: from .* to (?:provider )?(east|west|north)`)
+)
+
+// accept notes the losses that a sentence names.
+func (w *walk) accept(sentence string) {
+	w.log("  loss: %s", sentence)
+	for _, name := range slotName.FindAllString(sentence, -1) {
+		s := w.slot(name)
+		s.mayGo = s.mayGo || machineGoes.MatchString(sentence)
+		for label, v := range s.volumes {
+			names := func(match []string) bool {
+				return path.Base(match[2]) == label || match[2] == "" && w.hasLabel(name, match[1], label)
+			}
+			empty := startsEmpty.FindStringSubmatch(sentence)
+			switch {
+			case strings.Contains(sentence, "returns to the old disks"):
+				v.mayBeLost, v.mayBeOutdated = true, true
+			case strings.Contains(sentence, "leaves the data behind"), empty != nil && strings.Contains(empty[1], label):
+				v.mayBeLost = true
+			}
+			v.mayBeLost = v.mayBeLost || slices.ContainsFunc(dataStays.FindAllStringSubmatch(sentence, -1), names)
+			v.mayBeOutdated = v.mayBeOutdated || slices.ContainsFunc(dataReturns.FindAllStringSubmatch(sentence, -1), names)
+		}
+	}
+}
+
+// hasLabel reports whether a slot has a kept disk with a number and a label.
+func (w *walk) hasLabel(slot, number, label string) bool {
+	for _, d := range w.disks {
+		if d.slot == slot && fmt.Sprint(d.number) == number && d.label == label {
+			return true
+		}
+	}
+	return false
+}
+
+// approve carries a plan out, and notes what it has said.
+func (w *walk) approve(c *provisionrv1.Change, carryOut func() error) error {
+	before := w.Read()
+	if err := carryOut(); err != nil || c.GetAction() == "none" {
+		return err
+	}
+	w.log("  plan: %q", slices.Concat(c.Machines, c.Moves, c.Warnings))
+	p, stored := w.pools[c.Name], w.Read().Pool(c.Name)
+	for _, line := range c.Losses {
+		w.accept(line)
+	}
+	p.turnsOver = p.turnsOver || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
+	for _, line := range c.Warnings {
+		for _, name := range slotName.FindAllString(line, -1) {
+			s := w.slot(name)
+			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")
+			s.mayGo = s.mayGo || machineGoes.MatchString(line)
+			p.troubled = p.troubled || s.mayWait
+		}
+	}
+	p.spec = cmp.Or(stored.GetSpec(), p.spec)
+	p.troubled = p.troubled || isBad(p.spec)
+	p.generation, p.predictions = stored.GetMetadata().GetGeneration(), w.predictions(before, c)
+	return nil
+}
+
+func isBad(s *provisionrv1.PoolSpec) bool { return s != nil && s.Files[0].GetContent() == badConfig }
+
+func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all []prediction) {
+	for _, line := range c.Machines {
+		slot := slotName.FindString(line)
+		old := before.Slot(slot)
+		all = append(all, prediction{line, func() bool {
+			switch strings.TrimSuffix(line, " "+slot) {
+			case "delete":
+				return w.holder(slot) == nil
+			case "delete the replacement of":
+				mayStay := func(line string) bool {
+					return strings.Contains(line, slot) && strings.Contains(line, "may still take over")
+				}
+				return w.machine(old.GetHeir()) == nil || slices.ContainsFunc(c.Warnings, mayStay)
+			case "replace":
+				return w.machine(old.GetHolder()) == nil && w.holder(slot).serves()
+			}
+			return w.holder(slot).serves()
+		}})
+	}
+	for _, line := range c.Moves {
+		if to := movesTo.FindStringSubmatch(line); to != nil && !strings.Contains(line, "or to the next provider") {
+			for _, slot := range slotName.FindAllString(line, -1) {
+				all = append(all, prediction{line, func() bool { return w.holder(slot).serves() && w.holder(slot).provider == to[1] }})
+			}
+		}
+	}
+	return all
+}
+
+// checkSettled compares a pool that is said to have settled with its last plan and its spec. Then what was accepted expires.
+func (w *walk) checkSettled(p *pool) {
+	stored := w.Read().Pool(p.name)
+	for _, predicted := range p.predictions {
+		if stored.GetMetadata().GetGeneration() != p.generation {
+			break // It has been resized or undone since.
+		}
+		if w.count("seen", "predictions checked"); !predicted.holds() {
+			w.fail("a prediction does not come true", "%s", predicted.line)
+		}
+	}
+	s := stored.GetSpec()
+	p.predictions, p.troubled = nil, false
+	p.turnsOver = p.turnsOver && (cmp.Or(s.GetTtl(), s.GetMachineTtl(), s.GetSpot().GetReturnAfter()) != nil || s.GetScaling() != nil)
+	for _, m := range w.machinesOf(p.name) {
+		if lacks := w.lacks(m, s); lacks != "" {
+			w.fail("a settled pool differs from its spec", "%s (%.6s) lacks its %s", m.slot, m.id, lacks)
+			return
+		}
+		slot := w.slot(m.slot)
+		slot.mayGo, slot.mayWait, slot.faults, m.doomed = false, false, 0, false
+		for _, f := range s.Filesystems {
+			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
+				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false
+			}
+		}
+	}
+}
+
+func (w *walk) machinesOf(pool string) []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.launch.Pool != pool || m.launch.ForImage })
+}
+
+// lacks names something that a spec asks for and a machine does not have, or returns "".
+func (w *walk) lacks(m *machine, s *provisionrv1.PoolSpec) string {
+	switch {
+	case !m.serves(), s.Files[0].Secret == "" && m.config != s.Files[0].GetContent():
+		return "service"
+	case !slices.Contains(spec.Providers(s), m.provider):
+		return "provider"
+	case m.launch.GetChoice().GetCpus() < s.GetHardware().GetCpus() && len(m.launch.GetHardware().GetTypes()) == 0:
+		return "processors"
+	case !proto.Equal(m.launch.Os, s.Os):
+		return "operating system"
+	case slices.ContainsFunc(s.Filesystems, func(f *provisionrv1.Filesystem) bool { return m.mounts[f.Path] == nil }):
+		return "file systems"
+	}
+	wanted := s.GetHardware().GetDisks()
+	for _, d := range must(provider.KeptDisks(w.ctx, w.Providers[m.provider], m.slot)) {
+		if d.Machine == m.id && int(d.Number) <= len(wanted) && d.SizeGib < wanted[d.Number-1].SizeGib {
+			return "disk space"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,115 @@
+package walk
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// steps is the number of verbs that a seed draws.
+const steps = 20
+
+var (
+	// choice is a part of a pattern of which one alternative is drawn.
+	choice       = regexp.MustCompile(`<([^<>]*)>`)
+	placeholders = strings.NewReplacer("POOL", "<db|db|db|db|db|web>", "SLOT", "<db-1|db-1|db-1|db-2|db-2|db-3|web-1>",
+		"PROVIDER", "<east|west|north>")
+)
+
+// expand returns all that a pattern stands for.
+func expand(pattern string) (all []string) {
+	pattern = placeholders.Replace(pattern)
+	at := choice.FindStringSubmatchIndex(pattern)
+	if at == nil {
+		return []string{pattern}
+	}
+	for alternative := range strings.SplitSeq(pattern[at[2]:at[3]], "|") {
+		all = append(all, expand(pattern[:at[0]]+alternative+pattern[at[1]:])...)
+	}
+	return all
+}
+
+func pick[T any](dice *rand.Rand, from []T) T { return from[dice.IntN(len(from))] }
+
+// themes are what seeds dwell on in turn. With even odds, the four or five steps that a fault needs would hardly ever meet.
+var themes = []struct {
+	verbs []string
+	edits [][]string
+}{
+	{},
+	{[]string{"apply", "scale", "rollout undo", "machine replace"}, [][]string{moves, diskEdits, diskEdits}},
+	{[]string{"apply", "fault", "rollout undo", "workflow run"}, [][]string{configs, configs, policies}},
+	{[]string{"apply", "fault", "cloud", "scale", "delete machine", "machine hold"}, [][]string{moves, moves, policies}},
+}
+
+// draw returns the script of a seed. Most steps come while those before are still under way.
+func draw(seed uint64) []string {
+	dice := rand.New(rand.NewPCG(seed, 0))
+	theme := themes[seed%uint64(len(themes))]
+	var patterns []string
+	for _, v := range verbs() {
+		if slices.Contains(theme.verbs, v.name) || dice.IntN(5) == 0 {
+			v.weight *= 4
+		}
+		patterns = append(patterns, slices.Repeat([]string{v.name + " " + v.argument}, v.weight)...)
+	}
+	groups := slices.Concat(edits, slices.Repeat(theme.edits, 8))
+	script := []string{fmt.Sprint("order ", seed), pick(dice, expand("apply db<| add wal>")), "settle"}
+	for range steps {
+		var some []string
+		for range pick(dice, []int{1, 1, 2, 2, 3}) {
+			some = append(some, pick(dice, expand(pick(dice, pick(dice, groups)))))
+		}
+		script = append(script, strings.Replace(pick(dice, expand(pick(dice, patterns))), "EDITS", strings.Join(some, "; "), 1))
+		if strings.HasPrefix(script[len(script)-1], "apply db") && dice.IntN(4) == 0 {
+			// A turn takes seconds, and chance alone would rarely hit one.
+			script = append(script, pick(dice, expand("wait <2|4|8|20|44|48|52>s")))
+			script = append(script, pick(dice, expand("fault <dies|dies|silent|spot> db-1<|| heir>")))
+		}
+		if longest := pick(dice, []int{0, 4, 20, 60, 300}); longest == 0 {
+			script = append(script, "settle")
+		} else {
+			script = append(script, fmt.Sprintf("wait %ds", dice.IntN(longest)))
+		}
+	}
+	return script
+}
+
+// shrink leaves out lines and edits of a script for as long as it fails.
+func shrink(script []string, fails func([]string) bool) []string {
+	try := func(from, to int, instead ...string) bool {
+		shorter := slices.Concat(script[:from], instead, script[to:])
+		if !fails(shorter) {
+			return false
+		}
+		script = shorter
+		return true
+	}
+	for _, n := range []int{16, 8, 4, 2, 1, 1} {
+		for end := len(script); end > n; end -= n {
+			try(end-n, end)
+		}
+	}
+	for i, line := range script {
+		words := strings.SplitN(line, " ", 3)
+		if words[0] != "apply" || len(words) < 3 {
+			continue
+		}
+		all := strings.Split(words[2], "; ")
+		for k := len(all) - 1; k >= 0; k-- {
+			if fewer := slices.Concat(all[:k], all[k+1:]); try(i, i+1, strings.TrimSpace("apply "+words[1]+" "+strings.Join(fewer, "; "))) {
+				all = fewer
+			}
+		}
+	}
+	return script
+}
+
+// readScript leaves out the comments of a file.
+func readScript(file string) []string {
+	lines := strings.Split(string(must(os.ReadFile(file))), "\n")
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" || line[0] == '#' })
+}

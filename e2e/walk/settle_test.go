@@ -1,0 +1,224 @@
+package walk
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/runstate"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// The operator looks at a pool when nothing has happened for calm, or else after restless, and gives up after patience.
+	calm, restless, patience = 3 * time.Minute, 12 * time.Minute, 2 * time.Hour
+	// lastResort is how long a machine may fail before the operator has it replaced.
+	lastResort = 30 * time.Minute
+)
+
+// settle ends all faults, and then does only what the servers advise, until all pools are as they should be.
+func (w *walk) settle() {
+	w.heal()
+	began, looked, changed, seen := time.Now(), time.Now(), time.Now(), (*state.Snapshot)(nil)
+	tried := map[string]int{}
+	for w.holds() {
+		w.pass(3 * tick)
+		if seen != w.Read() {
+			seen, changed = w.Read(), time.Now()
+		} else if time.Since(changed) < calm {
+			continue
+		}
+		unsettled := slices.DeleteFunc(slices.Clone(pools), w.settled)
+		active := slices.Collect(seen.ActiveRuns())
+		switch {
+		case len(unsettled)+len(active) == 0:
+			for _, name := range pools {
+				w.checkSettled(w.pools[name])
+			}
+			return
+		case time.Since(began) > patience:
+			w.fail("a wait does not end", "after %v: %s", tried, w.describe(unsettled, active))
+		case time.Since(changed) >= calm, time.Since(looked) >= restless:
+			for _, name := range unsettled {
+				w.attend(w.pools[name], tried, time.Since(began) > lastResort)
+			}
+			w.attendRuns(active)
+			looked, changed = time.Now(), time.Now()
+		}
+	}
+}
+
+func (w *walk) settled(name string) bool {
+	stored, machines := w.Read().Pool(name), w.machinesOf(name)
+	if len(machines) != int(stored.GetSpec().GetSize()) {
+		return false
+	}
+	for _, m := range machines {
+		unbaked := stored.Spec.GetBake() && len(w.clouds[m.provider].Images()) == 0
+		if m.off || !m.reclaimed.IsZero() || m.desired.GetHold() != nil || unbaked {
+			return false
+		}
+	}
+	rollout, _ := w.GetRollout(w.ctx, &provisionrv1.GetRolloutRequest{Pool: name}) // One that is being deleted has none.
+	return stored == nil || rollout.GetState() == "done"
+}
+
+var quoted = regexp.MustCompile("`provisionr ([^`]+)`")
+
+// advice returns a pool's rollout, and the commands that `get pools`, `rollout status` and `why` name.
+func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, commands []string) {
+	rollout, _ = w.GetRollout(w.ctx, &provisionrv1.GetRolloutRequest{Pool: name})
+	pool, _ := w.GetPool(w.ctx, &provisionrv1.GetPoolRequest{Name: name})
+	remedies, text := rollout.GetRemedies(), rollout.GetReason()+pool.GetStatus().GetMessage()
+	for m := range w.Read().MachinesOf(name) {
+		if m.Status.Phase != provisionrv1.Phase_PHASE_GONE {
+			why := must(w.ExplainMachine(w.ctx, &provisionrv1.GetMachineRequest{Name: m.Metadata.Name}))
+			remedies, text = append(remedies, why.Remedies...), text+why.Summary
+		}
+	}
+	for _, match := range quoted.FindAllStringSubmatch(text, -1) {
+		commands = append(commands, match[1])
+	}
+	for _, r := range remedies {
+		commands = append(commands, strings.TrimPrefix(r.Command, "provisionr "))
+	}
+	return rollout, commands
+}
+
+// attend runs the mildest command that is advised for a pool, if any.
+func (w *walk) attend(p *pool, tried map[string]int, late bool) {
+	if isBad(w.Read().Pool(p.name).GetSpec()) {
+		w.step("apply " + p.name + " config mended")
+		return
+	}
+	if w.zeroDisks(p) {
+		return
+	}
+	rollout, commands := w.advice(p.name)
+	w.checkReason(p, rollout)
+	if e := correction(rollout); e != "" && tried[e] < 2 {
+		w.count("waits", rollout.State+" until a corrected apply")
+		tried[e]++
+		w.step("apply " + p.name + " " + e)
+		return
+	}
+	// A halt that returns needs something else than another try.
+	retried := fmt.Sprint("halts of ", p.name, " at ", rollout.GetGeneration())
+	order := []string{"machine release", "rollout resume", "delete disk"}
+	if rollout.GetState() == "halted" {
+		if tried[retried]++; tried[retried] > 2 {
+			order = []string{"machine release", "delete disk", "rollout undo", "rollout resume"}
+		}
+	}
+	if late && (p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
+		order = slices.Insert(order, 0, "delete machine")
+	}
+	for _, verb := range order {
+		if i := slices.IndexFunc(commands, func(c string) bool { return strings.HasPrefix(c, verb) }); i >= 0 {
+			if slot := slotName.FindString(commands[i]); verb == "delete disk" && !w.slot(slot).mayWait {
+				w.fail("no plan warned of a wait", "%s", w.describe([]string{p.name}, nil))
+			}
+			w.count("waits", rollout.GetState()+" until "+verb)
+			tried[commands[i]]++
+			w.step(commands[i])
+			return
+		}
+	}
+}
+
+var (
+	keepPath     = regexp.MustCompile(`first move the pool with the path (\S+),`)
+	keepPosition = regexp.MustCompile(`in (\S+) is on kept disk .* leave it at position (\d)`)
+)
+
+// correction returns the edit that a rollout asks for, or "".
+func correction(rollout *provisionrv1.RolloutStatus) string {
+	for _, m := range rollout.GetMachines() {
+		text := m.Reason + " " + m.Failure.GetCause() + " " + m.Failure.GetNext()
+		if match := keepPath.FindStringSubmatch(text); match != nil {
+			return "remount " + path.Base(match[1]) + " " + match[1]
+		}
+		if strings.Contains(text, "set rollout.moveData to drain") {
+			return "rollout.moveData: drain"
+		}
+		if match := keepPosition.FindStringSubmatch(text); match != nil {
+			return "position " + path.Base(match[1]) + " " + match[2]
+		}
+	}
+	return ""
+}
+
+// zeroDisks does what agents advise who find another file system on a disk, unless the pool still wants its data.
+func (w *walk) zeroDisks(p *pool) (did bool) {
+	for _, m := range w.machinesOf(p.name) {
+		d := m.foreign
+		if d == nil || m.off || !m.status.Failed {
+			continue
+		}
+		if w.needed(d) && filesystem(p.spec, d.label) != nil {
+			continue
+		}
+		w.log("> zero %v of %s", d, m.slot)
+		w.count("waits", "failing until a disk is zeroed")
+		if v := w.slot(m.slot).volumes[d.label]; v.stamp == d.stamp {
+			v.mayBeLost = true
+		}
+		maps.DeleteFunc(m.mounts, func(_ string, mounted *disk) bool { return mounted == d })
+		d.label, d.stamp, m.seen, did = "", 0, nil, true
+	}
+	return did
+}
+
+func (w *walk) checkHalts() {
+	for _, name := range pools {
+		if w.Read().Pool(name).GetRollout().GetHalted() != "" {
+			rollout, _ := w.advice(name)
+			w.checkReason(w.pools[name], rollout)
+		}
+	}
+}
+
+// checkReason judges why a rollout is halted.
+func (w *walk) checkReason(p *pool, rollout *provisionrv1.RolloutStatus) {
+	if rollout.GetState() != "halted" {
+		return
+	}
+	if !p.troubled {
+		w.fail("a rollout halts without cause", "%s", rollout.Reason)
+	}
+	// A slot that falls silent twice may do so because of the change.
+	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
+	status := w.Read().MachineNamed(slot).GetStatus()
+	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute
+	if kind == provisionrv1.FailureKind_FAILURE_KIND_SILENT && recovered && status.Hold == nil && w.slot(slot).faults < 2 {
+		w.fail("a halt outlasts its reason", "%s is ready: %s", slot, rollout.Reason)
+	}
+}
+
+func (w *walk) attendRuns(active []*provisionrv1.WorkflowRun) {
+	for _, r := range active {
+		if verb := map[string]string{runstate.Waiting: "approve", runstate.Paused: "resume"}[r.State]; verb != "" {
+			w.count("waits", r.State+" until workflow "+verb)
+			if w.steerRun(verb, r.Metadata.Name) != nil {
+				w.log("  skip: %v", w.steerRun("skip", r.Metadata.Name))
+			}
+		}
+	}
+}
+
+func (w *walk) describe(pools []string, runs []*provisionrv1.WorkflowRun) (text string) {
+	for _, name := range pools {
+		rollout, commands := w.advice(name)
+		text += fmt.Sprintf("%s is %s: %s; advised: %q", name, rollout.GetState(), rollout.GetReason(), commands)
+	}
+	for _, r := range runs {
+		text += "; " + runstate.Describe(r.Metadata.Name, r.State, r.Reason)
+	}
+	w.log("%s", w.Describe())
+	return text
+}

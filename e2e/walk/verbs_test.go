@@ -1,0 +1,213 @@
+package walk
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// verb is a kind of line in a script. Those that servers advise are spelled as on the command line.
+type verb struct {
+	// name is followed by what is drawn for argument, in weight of about 200 lines.
+	name, argument string
+	weight         int
+	do             func(w *walk, argument string) error
+}
+
+func verbs() []verb {
+	return []verb{
+		{"apply", "POOL EDITS", 70, two((*walk).apply)},
+		{"scale", "POOL <0|1|1|2|2|3|3>", 14, two((*walk).scale)},
+		{"delete pool", "POOL", 2, (*walk).deletePool},
+		{"rollout undo", "POOL", 7, (*walk).undo},
+		{"rollout pause", "<db|db|web|--all>", 4, (*walk).pause},
+		{"rollout resume", "<db|db|web|--all|db --at-once>", 5, two((*walk).resume)},
+		{"rollout abort", "POOL", 3, (*walk).abort},
+		{"rollout image", "POOL", 1, (*walk).adoptImage},
+		{"machine replace", "SLOT<||| --cancel>", 8, two((*walk).replace)},
+		{"machine remove", "SLOT", 2, (*walk).remove},
+		{"machine reboot", "SLOT", 2, (*walk).reboot},
+		{"machine hold", "SLOT", 3, func(w *walk, name string) error { return w.hold(name, false) }},
+		{"machine release", "SLOT", 1, func(w *walk, name string) error { return w.hold(name, true) }},
+		{"delete machine", "SLOT", 3, (*walk).deleteMachine},
+		{"delete disk", "PROVIDER/SLOT", 1, (*walk).releaseDisks},
+		{"tidy", "PROVIDER", 3, (*walk).tidy},
+		{"secret set", "<one|two>", 2, (*walk).setSecret},
+		{"exec", "POOL", 5, (*walk).exec},
+		{"workflow run", "<at-once|in-waves|reboot|replace|approved> POOL", 6, two((*walk).runWorkflow)},
+		{"workflow add", "drain", 2, (*walk).addWorkflow},
+		{"delete workflow", "drain", 1, (*walk).deleteWorkflow},
+		{"workflow", "<approve|pause|resume|cancel>", 3, func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
+		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| heir>", 16, two((*walk).hit)},
+		{"cloud", "<down|full|deaf|well> PROVIDER", 5, two((*walk).disturb)},
+		{"lose", "PROVIDER", 1, (*walk).lose},
+		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},
+		{"wait", "", 0, func(w *walk, d string) error { w.pass(must(time.ParseDuration(d))); return nil }},
+		{"settle", "", 0, func(w *walk, _ string) error { w.settle(); return nil }},
+	}
+}
+
+// two splits the first word off a verb's argument.
+func two(do func(w *walk, first, rest string) error) func(*walk, string) error {
+	return func(w *walk, argument string) error {
+		first, rest, _ := strings.Cut(argument, " ")
+		return do(w, first, rest)
+	}
+}
+
+// step runs a line of a script. The servers may refuse it.
+func (w *walk) step(line string) {
+	w.log("> %s", line)
+	for _, v := range verbs() {
+		if argument, ok := strings.CutPrefix(line, v.name); ok {
+			if err := v.do(w, strings.TrimSpace(argument)); err != nil {
+				w.log("  refused: %v", err)
+				w.count("refused", v.name)
+			} else {
+				w.count("steps", v.name)
+			}
+			w.checkRuns()
+			w.checkHalts()
+			return
+		}
+	}
+	w.t.Fatalf("no verb for %q", line)
+}
+
+func failure[T any](_ T, err error) error { return err }
+
+// objects returns a pool's manifest, as the cluster has it or last had it.
+func (w *walk) objects(name string) []*provisionrv1.Object {
+	o := manifest(name)
+	o.GetPool().Spec = proto.CloneOf(cmp.Or(w.Read().Pool(name).GetSpec(), w.pools[name].spec))
+	return []*provisionrv1.Object{o}
+}
+
+// planned carries a request out with the fingerprint of its plan.
+func (w *walk) planned(r *provisionrv1.PlanRequest, carryOut func(fingerprint string) error) error {
+	plan, err := w.Plan(w.ctx, r)
+	if err != nil {
+		return err
+	}
+	return w.approve(plan.Changes[0], func() error { return carryOut(cmp.Or(plan.Fingerprint, plan.Changes[0].Fingerprint)) })
+}
+
+func (w *walk) apply(name, edits string) error {
+	objects := w.objects(name)
+	s := objects[0].GetPool().Spec
+	edits = strings.ReplaceAll(edits, "RESERVED", fmt.Sprint("198.51.100.", 1+slices.Index(pools, name)))
+	for e := range strings.SplitSeq(edits, "; ") {
+		edit(s, e)
+	}
+	return w.planned(proto.CloneOf(&provisionrv1.PlanRequest{Objects: objects}), func(fingerprint string) error {
+		request := &provisionrv1.ApplyRequest{Objects: objects, Fingerprint: fingerprint}
+		_, err := w.ManifestServiceClient.Apply(w.ctx, proto.CloneOf(request))
+		if err == nil {
+			w.countFields(s)
+		}
+		return err
+	})
+}
+
+func (w *walk) scale(name, to string) error {
+	size := uint32(must(strconv.Atoi(to)))
+	return w.planned(&provisionrv1.PlanRequest{Objects: w.objects(name), ScaleTo: &size}, func(fingerprint string) error {
+		return failure(w.ScalePool(w.ctx, &provisionrv1.ScalePoolRequest{Name: name, Size: size, Fingerprint: fingerprint}))
+	})
+}
+
+func (w *walk) deletePool(name string) error {
+	return w.planned(&provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Pool", Name: name}}}, func(f string) error {
+		return failure(w.DeletePool(w.ctx, &provisionrv1.DeletePoolRequest{Name: name, Fingerprint: f}))
+	})
+}
+
+func (w *walk) undo(name string) error {
+	plan, err := w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, DryRun: true})
+	if err != nil {
+		return err
+	}
+	return w.approve(plan.Change, func() error {
+		return failure(w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, Fingerprint: plan.Fingerprint}))
+	})
+}
+
+func (w *walk) pause(name string) error {
+	return failure(w.PauseRollout(w.ctx, &provisionrv1.PauseRolloutRequest{Pool: strings.TrimPrefix(name, "--all")}))
+}
+
+func (w *walk) resume(name, flag string) error {
+	return failure(w.ResumeRollout(w.ctx, &provisionrv1.ResumeRolloutRequest{Pool: strings.TrimPrefix(name, "--all"), AtOnce: flag != ""}))
+}
+
+func (w *walk) abort(name string) error {
+	w.pools[name].troubled = true
+	return failure(w.AbortRollout(w.ctx, &provisionrv1.AbortRolloutRequest{Pool: name}))
+}
+
+func (w *walk) adoptImage(name string) error {
+	for _, cloud := range w.clouds {
+		cloud.SetBuilds("debian-12-amd64", "debian-12-amd64", "newer")
+	}
+	return failure(w.AdoptImage(w.ctx, &provisionrv1.AdoptImageRequest{Pool: name}))
+}
+
+func (w *walk) replace(name, flag string) error {
+	answer, err := w.ReplaceMachine(w.ctx, &provisionrv1.ReplaceMachineRequest{Name: name, Cancel: flag != ""})
+	w.accept(answer.GetMessage())
+	return err
+}
+
+func (w *walk) remove(name string) error {
+	answer, err := w.RemoveMachine(w.ctx, &provisionrv1.RemoveMachineRequest{Name: name})
+	for _, line := range answer.GetLosses() {
+		w.accept(line)
+	}
+	return err
+}
+
+func (w *walk) reboot(name string) error {
+	return failure(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name}))
+}
+
+func (w *walk) hold(name string, release bool) error {
+	return failure(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release}))
+}
+
+func (w *walk) deleteMachine(name string) error {
+	if m := w.machine(w.Read().MachineNamed(name).GetMetadata().GetName()); m != nil {
+		w.doom(m)
+	}
+	return failure(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))
+}
+
+func (w *walk) releaseDisks(name string) error {
+	_, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name})
+	if err == nil {
+		w.slot(path.Base(name)).giveUp()
+	}
+	return err
+}
+
+func (w *walk) setSecret(value string) error {
+	return failure(w.PutSecret(w.ctx, &provisionrv1.PutSecretRequest{Name: "password", Value: []byte(value)}))
+}
+
+func (w *walk) deleteWorkflow(name string) error {
+	return failure(w.DeleteWorkflow(w.ctx, &provisionrv1.DeleteWorkflowRequest{Name: name}))
+}
+
+func (w *walk) steerRun(action, name string) error {
+	if action == "approve" {
+		return failure(w.AnswerApproval(w.ctx, &provisionrv1.AnswerApprovalRequest{Name: name, Approve: true}))
+	}
+	return failure(w.SteerWorkflowRun(w.ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: action}))
+}

@@ -1,0 +1,85 @@
+package walk
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	first   = flag.Uint64("seed", 1, "the first seed")
+	seeds   = flag.Uint64("seeds", 16, "how many seeds to walk")
+	during  = flag.Duration("for", 0, "walk further seeds until this time is over")
+	shrinks = flag.Int("shrink", 3, "how many failures to shrink")
+	scripts = flag.String("scripts", "testdata/*.txt", "the scripts to replay")
+	trace   = flag.Bool("steps", false, "print steps, plans and events")
+)
+
+func TestSeeds(t *testing.T) {
+	counts, seed, failures := map[string]int{}, *first, 0
+	for began := time.Now(); seed < *first+*seeds || time.Since(began) < *during; seed++ {
+		script := draw(seed)
+		r := play(t, script)
+		for what, n := range r.counts {
+			counts[what] += n
+		}
+		if r.broken == "" {
+			continue
+		}
+		if failures++; failures <= *shrinks {
+			script = shrink(script, func(shorter []string) bool { return play(t, shorter).broken == r.broken })
+			r.detail = play(t, script).detail + "\n" + strings.Join(script, "\n")
+		}
+		t.Errorf("seed %d: %s: %s", seed, r.broken, r.detail)
+	}
+	t.Logf("seeds %d to %d: %d failed", *first, seed-1, failures)
+	for _, kind := range []string{"steps: ", "refused: ", "waits: ", "seen: "} {
+		var all []string
+		for _, key := range slices.Sorted(maps.Keys(counts)) {
+			if what, ok := strings.CutPrefix(key, kind); ok {
+				all = append(all, fmt.Sprint(what, " ", counts[key]))
+			}
+		}
+		t.Log(kind + strings.Join(all, ", "))
+	}
+}
+
+func TestScripts(t *testing.T) {
+	for _, file := range must(filepath.Glob(*scripts)) {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			if r := play(t, readScript(file)); r.broken != "" {
+				t.Errorf("%s: %s", r.broken, r.detail)
+			}
+		})
+	}
+}
+
+func TestASeedDecidesTheRun(t *testing.T) {
+	for seed := *first; seed <= *first+*seeds/10; seed++ {
+		script := draw(seed)
+		once := play(t, script)
+		if a, b := once.history, play(t, draw(seed)).history; !slices.Equal(a, b) {
+			for len(a) > 4 && len(b) > 4 && slices.Equal(a[:4], b[:4]) {
+				a, b = a[1:], b[1:]
+			}
+			t.Errorf("seed %d gave\n%q, and then\n%q", seed, a[:4], b[:4])
+		}
+		if script[0] += "0"; seed == *first && slices.Equal(play(t, script).history, once.history) {
+			t.Errorf("seed %d has the same history in another order", seed)
+		}
+	}
+}
+
+func TestShrinkKeepsWhatFails(t *testing.T) {
+	got := shrink(slices.Insert(draw(1), 9, "apply db swap; this; insert", "settle", "that"), func(script []string) bool {
+		return strings.Contains(strings.Join(script, " "), "this") && slices.Contains(script, "that")
+	})
+	if want := []string{"order 1", "apply db this", "that"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,168 @@
+package walk
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/api"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/desired"
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/sim"
+)
+
+var (
+	providers = []string{"east", "west", "north"}
+	pools     = []string{"db", "web"}
+	discard   = slog.New(slog.DiscardHandler)
+)
+
+// tick is how often machines act.
+const tick = 2 * time.Second
+
+// walk is one run of a script. Only its own goroutine uses it, except for what mu guards.
+type walk struct {
+	*reconciletest.World
+	clients
+	t *testing.T
+	// ctx has the operator's session, and lasts as long as the walk.
+	ctx      context.Context
+	clouds   map[string]*sim.Cloud
+	registry provider.Registry
+	actor    *api.Actor
+	leader   *reconciletest.Server
+	compiler desired.Compiler
+
+	machines []*machine
+	// disks are the kept ones, by diskKey.
+	disks map[string]*disk
+	stamp int
+	slots map[string]*slot
+	pools map[string]*pool
+	runs  []*run
+	// logged is the index of the last event in the trace.
+	logged uint64
+
+	mu sync.Mutex
+	result
+	requests
+}
+
+// result is what came of a script.
+type result struct {
+	// broken names the first check that failed, and detail says how.
+	broken, detail string
+	counts         map[string]int
+	history        []string
+}
+
+type clients struct {
+	provisionrv1.ManifestServiceClient
+	provisionrv1.PoolServiceClient
+	provisionrv1.RolloutServiceClient
+	provisionrv1.MachineServiceClient
+	provisionrv1.InfraServiceClient
+	provisionrv1.SecretServiceClient
+	provisionrv1.WorkflowServiceClient
+}
+
+// play runs a script, whose first line is "order N", and then lets the pools settle.
+func play(t *testing.T, script []string) result {
+	w := &walk{t: t, clouds: map[string]*sim.Cloud{}, disks: map[string]*disk{}, slots: map[string]*slot{}, pools: map[string]*pool{}}
+	w.counts, w.requests = map[string]int{}, newRequests()
+	c := reconciletest.Config{Providers: map[string]provider.Provider{}, Objects: infrastructure(), NoAgents: true, Loop: w.configure}
+	must(fmt.Sscanf(script[0], "order %d", &c.Order))
+	for _, name := range providers {
+		w.clouds[name] = &sim.Cloud{Capabilities: sim.Capabilities(nil)}
+		c.Providers[name] = w.clouds[name].Provider(reconciletest.ClusterID)
+		w.registry.Set(name, c.Providers[name])
+	}
+	for _, name := range pools {
+		w.pools[name] = &pool{name: name, spec: manifest(name).GetPool().GetSpec()}
+	}
+	reconciletest.Run(t, c, func(ctx context.Context, world *reconciletest.World) {
+		operator := &provisionrv1.Caller{Name: "operator", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
+		w.World, w.ctx = world, auth.NewContext(ctx, &auth.Session{Caller: operator})
+		w.serveAPI()
+		w.lead()
+		for _, line := range slices.Concat(script[1:], []string{"settle"}) {
+			if w.holds() {
+				w.step(line)
+			}
+		}
+		w.history = w.History()
+	})
+	return w.result
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func objectsIn(file string) func() []*provisionrv1.Object {
+	return sync.OnceValue(func() []*provisionrv1.Object { return must(spec.Parse(file, must(os.ReadFile(file)))) })
+}
+
+var infrastructure, manifests = objectsIn("testdata/cluster.yaml"), objectsIn("testdata/manifests.yaml")
+
+func manifest(name string) *provisionrv1.Object {
+	return proto.CloneOf(manifests()[slices.IndexFunc(manifests(), func(o *provisionrv1.Object) bool { return spec.Name(o) == name })])
+}
+
+func (w *walk) fail(check, format string, args ...any) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.broken == "" {
+		w.broken, w.detail = check, fmt.Sprintf(format, args...)
+	}
+}
+
+func (w *walk) holds() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.broken == ""
+}
+
+func (w *walk) count(kind, what string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.counts[kind+": "+what]++
+}
+
+// log adds a line to the trace, after the events that precede it.
+func (w *walk) log(format string, args ...any) {
+	if !*trace {
+		return
+	}
+	s := w.Read()
+	for e := range s.Events(w.logged) {
+		fmt.Fprintf(w.t.Output(), "%s     %.6s %s\n", e.GetTime().AsTime().Format(time.TimeOnly), e.GetMachine(), e.GetMessage())
+	}
+	w.logged = s.Version().GetIndex()
+	fmt.Fprintln(w.t.Output(), time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
+}
+
+// pass lets the machines work for a while.
+func (w *walk) pass(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end) && w.holds(); {
+		time.Sleep(tick)
+		w.followClouds()
+		for _, m := range w.machines {
+			w.work(m)
+		}
+	}
+}
