@@ -25,7 +25,11 @@ func Data(s *state.Snapshot, slot string) *raftlogv1.DiskHome {
 
 // DataWith returns the [Data] of a slot once a machine has it.
 func DataWith(s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.DiskHome {
-	was, is := s.DiskHome(m.GetSpec().GetSlot()), state.DisksOf(m)
+	return dataAfter(s, s.DiskHome(m.GetSpec().GetSlot()), m)
+}
+
+func dataAfter(s *state.Snapshot, was *raftlogv1.DiskHome, m *provisionrv1.Machine) *raftlogv1.DiskHome {
+	is := state.DisksOf(m)
 	switch {
 	case s.FeatureLevel() < state.LevelMounts:
 		return cmp.Or(is, was)

@@ -104,6 +104,9 @@ func Copies(s *state.Snapshot, from, to *provisionrv1.MachineSpec) bool {
 
 func (d *decision) decideDisks() {
 	made, data := d.Old.GetSpec(), Data(d.s, d.name)
+	if isForeseen(d.Old) {
+		data = dataAfter(d.s, data, d.Old)
+	}
 	if d.New == nil && !d.handsOver() {
 		d.Via = d.via()
 	}

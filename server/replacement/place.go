@@ -77,6 +77,12 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 
 // Interim returns the [Successor] that a slot may get before the waves bring it the pool's newest generation, or nil.
 func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
+	slot := state.SlotNamed(pool.GetMetadata().GetName(), index)
+	holder := s.Machine(s.Slot(slot).GetHolder())
+	starts := holder.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(holder)
+	if starts && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
+		return foreseen(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its services may have outdated the kept disks.
+	}
 	braked := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
 	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || !braked && !s.HasMachines(pool.GetMetadata().GetName()) {
 		return nil
@@ -93,6 +99,15 @@ func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provis
 	if stays || r.Block.Ambiguous() {
 		return nil
 	}
-	status := &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, ProvenGeneration: generation, Release: generation}
-	return &provisionrv1.Machine{Spec: r.To, Status: status}
+	return foreseen(r.To, r.Set, generation)
 }
+
+// foreseen returns a machine as it will be once it serves. It has no record, and so no metadata.
+func foreseen(spec *provisionrv1.MachineSpec, set uint32, generation uint64) *provisionrv1.Machine {
+	return &provisionrv1.Machine{Spec: spec, Status: &provisionrv1.MachineStatus{
+		Phase: provisionrv1.Phase_PHASE_READY, ProvenGeneration: generation, Release: generation,
+		Launch: &provisionrv1.LaunchRequest{KeptDisks: state.KeptDisks(spec.GetHardware()), DiskSet: set},
+	}}
+}
+
+func isForeseen(m *provisionrv1.Machine) bool { return m != nil && m.Metadata == nil }
