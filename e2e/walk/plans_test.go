@@ -44,7 +44,7 @@ var (
 	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
 	dataReturns = regexp.MustCompile(`gets the outdated kept disk (\d)(?: \((\S+)\))?`)
 	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
-	movesTo     = regexp.MustCompile(`: from .* to (?:provider )?(east|west|north)`)
+	movesTo     = regexp.MustCompile(`: from .*? to (.*)`)
 )
 
 // accept notes the losses that a sentence names.
@@ -130,7 +130,8 @@ func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all 
 	for _, line := range c.Moves {
 		if to := movesTo.FindStringSubmatch(line); to != nil && !strings.Contains(line, "or to the next provider") {
 			for _, slot := range slotName.FindAllString(line, -1) {
-				all = append(all, prediction{line, func() bool { return w.holder(slot).serves() && w.holder(slot).provider == to[1] }})
+				arrived := func() bool { return w.holder(slot).serves() && strings.Contains(to[1], w.holder(slot).provider) }
+				all = append(all, prediction{line, arrived})
 			}
 		}
 	}

@@ -18,7 +18,9 @@ import (
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
 	made, why := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
-	switch {
+	switch first := replacement.Interim(r.After, pool, made.GetIndex()).GetSpec().GetProvider(); {
+	case state.FallsBack(pool) && state.Names(pool, first) && first != to.Provider:
+		why = ", or to " + first + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
 	case state.Names(pool, from.Provider):
 		why = ", because slots are spread by their number; with providerPolicy: fallback they would stay"
