@@ -90,6 +90,12 @@ func (p *planner) drainReclaimed(b *budget, m *provisionrv1.Machine) {
 	kept := forNotice && m == s.holder && !b.safety.repair
 	switch taken := p.stopped(m) && !p.Presence[id].Connected; {
 	case taken && kept:
+		if next := p.describeReclaim(b, m); next != status.GetFailure().GetNext() { // Repair was disabled after the notice.
+			set := stay(m)
+			set.Failure = noticeFailure(m, next)
+			set.Failure.Since = status.GetFailure().GetSince()
+			p.add(Action{Op: Move, Machine: id, Phase: set})
+		}
 	case taken:
 		// Nothing is left to wait for, not even with rollout.mustDrain.
 		if _, unfinished := p.drained(b, m, since); unfinished {
