@@ -113,3 +113,11 @@ func (o ordered) Firewalls(ctx context.Context) ([]string, error) {
 func (o ordered) DeleteFirewall(ctx context.Context, pool string) error {
 	return o.after("delete firewall", pool).DeleteFirewall(ctx, pool)
 }
+
+func (o ordered) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+	return o.after("plan firewall", f.Pool).PlanFirewall(ctx, f)
+}
+
+func (o ordered) Console(ctx context.Context, machineID, providerID string) (string, error) {
+	return o.after("console", machineID).Console(ctx, machineID, providerID)
+}
