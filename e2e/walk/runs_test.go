@@ -56,6 +56,7 @@ func (w *walk) exec(pool string) error {
 	for {
 		answer, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
+			rest = append(rest, must(stream.Header()).Get("provisionr-left-out")...)
 			w.checkReach(r, done, strings.Join(rest, "; "))
 			return nil
 		} else if err != nil {

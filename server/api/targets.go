@@ -18,7 +18,7 @@ import (
 const (
 	// leftOutHeader names the selected slots in which a call reaches no machine. A message would count as a failure with older clients.
 	leftOutHeader = "provisionr-left-out"
-	// maxLeftOut bounds the names in it.
+	// maxLeftOut bounds the names in it. More are folded into one value.
 	maxLeftOut = 50
 )
 
@@ -48,7 +48,11 @@ func (t *targets) header() metadata.MD {
 	if len(t.leftOut) == 0 {
 		return nil
 	}
-	return metadata.Pairs(leftOutHeader, fold.Brief(slices.SortedFunc(maps.Keys(t.leftOut), fold.Compare), maxLeftOut))
+	names := slices.SortedFunc(maps.Keys(t.leftOut), fold.Compare)
+	if len(names) > maxLeftOut {
+		names = []string{fold.Brief(names, maxLeftOut)}
+	}
+	return metadata.MD{leftOutHeader: names}
 }
 
 // selected returns the machines that a request's selector or selectors name, or an error if there are none. A pool stands for those of

@@ -49,7 +49,7 @@ func NewGateway(c Config) (http.Handler, error) {
 		runtime.WithForwardResponseOption(completeResponse),
 		// No header becomes metadata, except in withMetadata, and no form overrides the method.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
-		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
+		runtime.WithOutgoingHeaderMatcher(func(name string) (string, bool) { return name, strings.HasPrefix(name, "provisionr-") }),
 		runtime.WithMetadata(func(context.Context, *http.Request) metadata.MD { return nil }),
 		runtime.WithDisablePathLengthFallback(),
 		runtime.WithDisableHTTPMethodOverride(),

@@ -98,18 +98,24 @@ type pipe struct {
 	// begun is closed when the server sends its headers or first message, done when its handler has returned with err.
 	begun, done chan struct{}
 	once        sync.Once
+	header      metadata.MD
 	err         error
 }
 
-func (p *pipe) begin() { p.once.Do(func() { close(p.begun) }) }
+func (p *pipe) begin(header metadata.MD) {
+	p.once.Do(func() {
+		p.header = header
+		close(p.begun)
+	})
+}
 
 // Header waits until the stream has begun, so that a call that is refused at once is answered with a plain error.
 func (p *pipe) Header() (metadata.MD, error) {
 	select {
 	case <-p.begun:
-		return nil, nil
+		return p.header, nil
 	case <-p.done:
-		return nil, p.err
+		return p.header, p.err
 	case <-p.ctx.Done():
 		return nil, p.ctx.Err()
 	}
@@ -145,13 +151,13 @@ func (p *pipe) RecvMsg(m any) error {
 // pipeServer is the server's end.
 type pipeServer struct{ p *pipe }
 
-func (s *pipeServer) SetHeader(metadata.MD) error  { return nil }
-func (s *pipeServer) SendHeader(metadata.MD) error { s.p.begin(); return nil }
-func (s *pipeServer) SetTrailer(metadata.MD)       {}
-func (s *pipeServer) Context() context.Context     { return s.p.ctx }
+func (s *pipeServer) SetHeader(metadata.MD) error     { return nil }
+func (s *pipeServer) SendHeader(md metadata.MD) error { s.p.begin(md); return nil }
+func (s *pipeServer) SetTrailer(metadata.MD)          {}
+func (s *pipeServer) Context() context.Context        { return s.p.ctx }
 
 func (s *pipeServer) SendMsg(m any) error {
-	s.p.begin()
+	s.p.begin(nil)
 	select {
 	case s.p.messages <- m:
 		return nil
