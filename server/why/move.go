@@ -23,6 +23,15 @@ func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	return fmt.Sprintf("%s will be replaced in its turn, losing %s%s", slot, r.Loss(), r.Surprises())
 }
 
+// replacingCosts is the effect of `machine replace` as a remedy.
+func replacingCosts(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+	r := replacement.Of(snapshot, m, time.Time{})
+	if r.Recovers {
+		return "replaces it, and " + insteadOfRecovery(snapshot, m)
+	}
+	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
+}
+
 // insteadOfRecovery says what a slot does if the machine that recovers its data is given up.
 func insteadOfRecovery(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	if before := replacement.MovedFrom(snapshot, m); before != nil {
@@ -37,6 +46,10 @@ func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *pro
 	if r.Recovers {
 		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
 			state.PlaceOf(holder), slot.Name, insteadOfRecovery(snapshot, holder))
+		// It has the disks of its time, and may well fail with the pool's spec. Only the move counts, which halts if it fails.
+		if line.State == machineFailing && !slot.Silent && holder.GetStatus().GetEvidence() == nil && p.GetRollout().GetHalted() == "" {
+			line.State = machineChanging
+		}
 	}
 	if heir == nil || !r.Moves {
 		return

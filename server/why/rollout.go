@@ -102,6 +102,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
+			e.replacing = replacingCosts(snapshot, slot.Holder)
 			break
 		}
 	}
@@ -218,6 +219,8 @@ type explainer struct {
 	back uint64
 	// broken is the machine that fails worst, or nil.
 	broken *provisionrv1.RolloutMachine
+	// replacing is what its replacement would cost.
+	replacing string
 	// held is a slot whose machine a person holds, or the zero Slot.
 	held poolview.Slot
 	// paused is the reason of the cluster-wide pause, if any.
@@ -288,7 +291,7 @@ func (e *explainer) explain() {
 		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
 			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), e.following(waiting+held))
 		} else {
-			e.remedy("replaces the machine; its data is lost, except on kept disks", "provisionr machine replace %s", broken.GetMachine())
+			e.remedy(e.replacing, "provisionr machine replace %s", broken.GetMachine())
 		}
 	case AwaitsApproval(e.pool, e.RolloutStatus):
 		e.is(RolloutWaiting, fmt.Sprintf("generation %d is proven on %s and is waiting for approval", e.Generation, text.Count(int(e.Done), "machine")), e.provenLast())
@@ -323,7 +326,9 @@ func AwaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 		return m.GetWanted() == r.Generation && m.GetState() != machineProven
 	})
 	served := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetProven() != 0 })
-	return !underWay && (r.Done > 0 || !served)
+	// r.Done leaves out a first wave that is being scaled away.
+	proven := slices.ContainsFunc(r.Machines, func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == machineProven })
+	return !underWay && (proven || !served)
 }
 
 // unapproved reports whether a pool's generation needs an approval to reach all machines.

@@ -142,7 +142,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		console = remedy("console "+id, "shows its boot console")
 		logs    = remedy("logs "+id, "shows its agent's log")
 		rollout = remedy("rollout status "+pool, "shows what the pool is waiting for")
-		replace = remedy("machine replace "+id, "replaces it; its data is lost, except on kept disks")
+		replace = remedy("machine replace "+id, replacingCosts(s, m))
 		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
 	)
 	switch phase := status.GetPhase(); {
