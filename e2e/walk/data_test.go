@@ -112,12 +112,14 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 
 // checkDeletion judges the end of a machine, and so of all that it had outside kept disks.
 func (w *walk) checkDeletion(m *machine) {
-	switch {
+	switch status := w.Read().Machine(m.id).GetStatus(); {
 	case !m.served, m.doomed:
+	case strings.Contains(status.GetReason(), "the provider did not launch it in time"):
+		w.count("seen", "launches that stayed unanswered") // It has had no name, and no clients.
 	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].turnsOver:
 		w.count("seen", "named losses of machines")
 	default:
-		w.fail("a machine is deleted unannounced", "%s (%.6s): %s", m.slot, m.id, w.Read().Machine(m.id).GetStatus().GetReason())
+		w.fail("a machine is deleted unannounced", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	}
 }
 

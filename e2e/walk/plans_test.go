@@ -61,6 +61,8 @@ func (w *walk) accept(sentence string) {
 			switch {
 			case strings.Contains(sentence, "returns to the old disks"):
 				v.mayBeLost, v.mayBeOutdated = true, true
+			case strings.HasPrefix(sentence, "the replacement of") && v.by != nil && v.by != w.holder(name):
+				v.mayBeOutdated = true // What it has written beside the holder goes with it.
 			case strings.Contains(sentence, "leaves the data behind"), empty != nil && strings.Contains(empty[1], label):
 				v.mayBeLost = true
 			}

@@ -21,7 +21,8 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 		return err
 	}
 	s := m.Status
-	if a.Slot(m.GetSpec().GetSlot()).GetHolder() != c.GetId() || s.GetPhase() != provisionrv1.Phase_PHASE_DRAINING || s.GetStandby() == nil {
+	drains := a.Slot(m.GetSpec().GetSlot()).GetHolder() == c.GetId() && s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING
+	if !drains || s.GetStandby() == nil && a.FeatureLevel() < state.LevelMounts {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
 	halted := fmt.Sprintf("%s stays at %s and starts its services again: %s", m.GetSpec().GetSlot(), state.PlaceOf(m), c.GetReason())

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/firewall"
 	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/spec/lint"
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
@@ -85,10 +86,11 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
 	}
 	if deleted > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are deleted, with what is on their disks", deleted))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("this deletes %s, with all data that is not on kept disks", text.Count(deleted, "machine")))
 	}
 	if replaced > 0 {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("%d machines are replaced, with what is on their disks: the change cannot be made in place", replaced))
+		c.Warnings = append(c.Warnings, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
+			", with all data that is not on kept disks")
 	}
 	if after.GetSpec().GetRollout().GetMustDrain() && len(future.BeforeLeaving(name)) == 0 {
 		c.Warnings = append(c.Warnings, "rollout.mustDrain protects nothing until a workflow has the trigger MachineDraining for this pool")

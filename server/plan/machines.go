@@ -61,6 +61,11 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",
 			o.Loss(), o.Differs)
 	}
+	for _, d := range o.With(replacement.Copied) {
+		if data := replacement.Data(r.After, o.slot); data == nil || data.GetReleased() {
+			say(&c.Losses, "if the move reaches SLOTS before it has ever been ready, the next machine starts without the data on kept %s", d)
+		}
+	}
 	r.describeDisks(pool, o, say, c)
 }
 

@@ -167,9 +167,7 @@ func forKeptDisks(ctx context.Context, p provider.Provider, m *provisionrv1.Mach
 		if d.GetSet() != set || !slices.Contains(kept, d.GetNumber()) {
 			continue
 		}
-		near := slices.DeleteFunc(slices.Clone(choices), func(c *provisionrv1.Choice) bool {
-			return d.GetZone() != "" && c.GetZone() != "" && c.GetZone() != d.GetZone()
-		})
+		near := inZoneOf(d, choices)
 		if len(near) == 0 {
 			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: add the disk's zone to the pool's placement",
 				d.GetNumber(), slot, d.GetId(), d.GetZone(), valuesOf(choices, (*provisionrv1.Choice).GetZone))
@@ -184,7 +182,19 @@ func forKeptDisks(ctx context.Context, p provider.Provider, m *provisionrv1.Mach
 				"add a type that can to hardware.types", d.GetNumber(), slot, d.GetId(), d.GetType(), valuesOf(near, (*provisionrv1.Choice).GetType))
 		}
 	}
+	// A disk that was left behind may be kept again, and no machine can have disks of two zones.
+	for _, d := range disks {
+		if near := inZoneOf(d, choices); d.GetSet() == set && d.GetNumber() > 0 && len(near) > 0 {
+			choices = near
+		}
+	}
 	return &provisionrv1.Offer{Choices: choices}, nil
+}
+
+func inZoneOf(d *provisionrv1.KeptDisk, choices []*provisionrv1.Choice) []*provisionrv1.Choice {
+	return slices.DeleteFunc(slices.Clone(choices), func(c *provisionrv1.Choice) bool {
+		return d.GetZone() != "" && c.GetZone() != "" && c.GetZone() != d.GetZone()
+	})
 }
 
 // valuesOf joins the different values that choices have.

@@ -185,3 +185,13 @@ func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 		})
 	}
 }
+
+func TestHolderServesAgainIfTheCopyFailsWhileItDrains(t *testing.T) {
+	moving(t, withData, nil, func(m *mover) {
+		m.to("b")
+		m.after("MachineDraining", 1)
+		m.stall(false, "no space left")
+		m.halts("no space left")
+		m.servesFrom("a", 0)
+	})
+}

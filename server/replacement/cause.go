@@ -102,8 +102,11 @@ func (d *decision) keepsOtherDisks() bool {
 	case made.GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration():
 		return false // The next one would be the same.
 	}
-	return slices.ContainsFunc(d.s.DiskHome(d.name).GetDisks(), func(disk *raftlogv1.Mount) bool {
-		return !disk.GetLeft() && slices.Contains(wanted, disk.GetNumber()) && !keeps(made, disk.GetNumber())
+	all := d.s.DiskHome(d.name).GetDisks()
+	return slices.ContainsFunc(all, func(disk *raftlogv1.Mount) bool {
+		entry, displaced := entryFor(d.Pool, disk, all)
+		stillKept := !displaced && slices.Contains(wanted, cmp.Or(entry.GetDisk(), disk.GetNumber()))
+		return !disk.GetLeft() && stillKept && !keeps(made, disk.GetNumber())
 	})
 }
 

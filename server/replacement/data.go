@@ -90,7 +90,11 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	if state.Destination(runs, m) != made.GetProvider() {
 		runs = s.PoolAt(pool, made.GetPoolGeneration())
 	} else if state.Served(m) {
-		return mounts(made, runs)
+		all, first := mounts(made, runs), mounts(made, s.PoolAt(pool, made.GetPoolGeneration()))
+		for i, mount := range all {
+			mount.Label = cmp.Or(mount.Label, first[i].Label) // The agent still finds a file system that is no longer listed.
+		}
+		return all
 	}
 	all, home := mounts(made, runs), s.DiskHome(made.GetSlot())
 	inherits := state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m))

@@ -176,9 +176,12 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	if d.From == d.To.GetProvider() {
 		// A machine that recovers data has the disks of its time, whatever the pool lists now.
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
-		renumbered := onto != disk.Number && !recovers && d.s.FeatureLevel() >= state.LevelMounts
+		// A file system that has left the list may begin anew on a new disk.
+		anew := disk.Path == "" && numbered(kept, onto) == nil
+		renumbered := onto != disk.Number && !recovers && !anew && d.s.FeatureLevel() >= state.LevelMounts
 		switch {
 		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
+			disk.Path = cmp.Or(disk.Path, entry.GetPath())
 			d.Block = d.renumbered(disk, onto)
 		case keeps(d.To, disk.Number):
 			disk.Fate = Reattached
@@ -226,10 +229,14 @@ func lists(pool *provisionrv1.Pool, path string) bool {
 
 // canSend reports whether the machine that is copied from has a disk at a path. While it waits, it keeps the generation that it has proven.
 func (d *decision) canSend(path string, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) bool {
-	if d.Via != nil || !state.Served(d.Old) {
+	generation := d.Old.GetStatus().GetProvenGeneration()
+	switch {
+	case d.Old == nil && d.row == nil:
 		return true
+	case d.Via != nil, generation == 0:
+		generation = state.Wanted(d.newest, d.Old) // It may prove that before a later one reaches it.
 	}
-	proven := d.s.PoolAt(d.newest, d.Old.GetStatus().GetProvenGeneration())
+	proven := d.s.PoolAt(d.newest, generation)
 	entry, _ := entryFor(proven, mount, kept)
 	byDevice := func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path && f.GetDevice() != "" }
 	return entry.GetPath() == path || slices.ContainsFunc(proven.GetSpec().GetFilesystems(), byDevice)

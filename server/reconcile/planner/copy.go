@@ -83,10 +83,11 @@ func (s *slot) copyProgress() string {
 	}
 }
 
-// abortsCopy plans to return a holder to service if the final pass of its copy is not going to end well, and reports whether it did.
+// abortsCopy plans to return a holder to service if the final pass of its copy cannot begin or end well, and reports whether it did.
 func (p *planner) abortsCopy(b *budget, s *slot) bool {
 	since := s.holder.GetStatus().GetStandby()
-	if since == nil || state.DisksOf(s.holder) == nil || s.heir != nil && !s.copying() {
+	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
+	if since == nil && !cannotBegin || state.DisksOf(s.holder) == nil || s.heir != nil && !s.copying() {
 		return false
 	}
 	var why string
