@@ -27,9 +27,6 @@ func checkMachines(d *document, spec *provisionrv1.PoolSpec) {
 	checkPlacementWords(d, "spec.placement", spec.GetPlacement())
 	checkSpot(d, "spec.spot", spec.GetSpot())
 	checkPlaces(d, spec)
-	if s := spec.GetSafety(); s != nil && s.MaxSurge != nil && spec.Size > 0 && s.GetMaxSurge() > spec.Size {
-		d.complain("spec.safety.maxSurge", "", "is %d, which exceeds the pool's size of %d", s.GetMaxSurge(), spec.Size)
-	}
 }
 
 func checkTypes(d *document, path string, types []string) {

@@ -1,8 +1,0 @@
-apiVersion: provisionr/v1
-kind: Pool
-metadata: {name: web}
-spec:
-  size: 2
-  provider: p
-  os: {distribution: debian, release: "12"}
-  safety: {maxSurge: 3}
