@@ -22,6 +22,9 @@ func (d *decision) nextSpec() *provisionrv1.MachineSpec {
 // nextProvider returns one that the pool names. With a fallback, that of the holder comes before the first, because a replacement
 // elsewhere is a move.
 func (d *decision) nextProvider() string {
+	if isForeseen(d.Old) {
+		return state.Destination(d.Pool, d.Old) // The slot's records are still those of the machine before it.
+	}
 	if state.FallsBack(d.Pool) {
 		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
 		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider()} {
