@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,6 +29,9 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	halted := fmt.Sprintf("%s stays at %s and starts its services again: %s", m.GetSpec().GetSlot(), state.PlaceOf(m), c.GetReason())
 	// A change that came during the turn may have made the heir outdated, and has yet to be tried.
 	overtaken := a.Pool(m.GetSpec().GetPool()).GetRollout().GetSince().AsTime().After(s.GetSince().AsTime())
+	if heir := a.Machine(a.Slot(m.GetSpec().GetSlot()).GetHeir()); heir != nil && !overtaken {
+		overtaken = replacement.Of(&a.Snapshot, heir, time.Time{}).Differs != "" // A wave has brought an earlier one.
+	}
 	if !overtaken || a.FeatureLevel() < state.LevelMounts {
 		if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {
 			return err

@@ -1,6 +1,8 @@
 package replacement
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -99,7 +101,10 @@ func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provis
 	generation := state.Wanted(pool, holder)
 	r := Decide(s, Slot{Pool: s.PoolAt(pool, generation), Index: index, Old: holder})
 	stays := holder != nil && holder.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && r.Differs == ""
-	if stays || r.Block.Ambiguous() {
+	// After keep was removed, a repair alone gives the slot a machine on which a new size is no change in place.
+	newest := &provisionrv1.MachineSpec{Hardware: pool.GetSpec().GetHardware()}
+	resized := func(d Disk) bool { return state.SizeOf(r.To, d.Number) != state.SizeOf(newest, d.Number) }
+	if stays && !slices.ContainsFunc(r.With(LeftBehind), resized) || r.Block.Ambiguous() {
 		return nil
 	}
 	return foreseen(r.To, r.Set, generation)
