@@ -23,6 +23,7 @@ var notRun = map[string]string{
 	"make check":            "runs tests",
 	"make test":             "runs tests",
 	"make test-long":        "runs tests",
+	"make walk":             "runs tests",
 }
 
 var (
