@@ -210,7 +210,7 @@ func (w *world) events(reason string) (messages []string) {
 func (w *world) reaches(want, reason string) *provisionrv1.WorkflowRun {
 	w.t.Helper()
 	for end := time.Now().Add(time.Hour); w.run().GetState() != want; time.Sleep(100 * time.Millisecond) {
-		if runstate.Final(w.run().GetState()) || time.Now().After(end) {
+		if is := w.run().GetState(); is != want && (runstate.Final(is) || time.Now().After(end)) {
 			w.t.Fatalf("the run is %s (%s), want %s\n%v\n%s", w.run().GetState(), w.run().GetReason(), want, state.CurrentStep(w.run()), w.Describe())
 		}
 	}
