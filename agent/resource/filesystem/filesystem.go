@@ -28,6 +28,8 @@ const (
 	defaultType = "ext4"
 	// maxTable bounds what is read of fstab.
 	maxTable = 1 << 20
+	// beforeServices makes a boot wait for a mount with nofail. Otherwise a service may start on the empty directory below it.
+	beforeServices = "Before=local-fs.target\n"
 )
 
 // Kind registers the package with the agent.
@@ -123,9 +125,20 @@ func (f *filesystem) unitFile(uuid string) conffile.File {
 		// A kept disk may have been enlarged (systemd-growfs(8)).
 		head += "Wants=systemd-growfs@" + strings.TrimSuffix(f.unit, ".mount") + ".service\n"
 	}
+	if install == "WantedBy" && !slices.Contains(options, "_netdev") {
+		head += beforeServices
+	}
 	return conffile.File{Path: unitDir + f.unit, Content: []byte(head + "\n[Mount]\n" +
 		"What=/dev/disk/by-uuid/" + uuid + "\nWhere=" + strings.ReplaceAll(f.want.Path, "%", "%%") + "\nType=" + f.kind +
 		"\nOptions=" + strings.Join(options, ",") + "\n\n[Install]\n" + install + "=local-fs.target\n")}
+}
+
+// mountDiffers reports whether the installed unit differs by more than its place in the boot, which 0.3.0 left open.
+func (f *filesystem) mountDiffers(uuid string) (bool, error) {
+	file := f.unitFile(uuid)
+	installed, err := conffile.ReadOptional(f.host, file.Path, maxTable)
+	unordered := strings.NewReplacer(beforeServices, "").Replace
+	return unordered(string(installed)) != unordered(string(file.Content)), err
 }
 
 // Check implements converge.Resource.
@@ -181,7 +194,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 		return err
 	}
 	file := f.unitFile(p.uuid)
-	before, err := conffile.Check(f.host, &file)
+	differs, err := f.mountDiffers(p.uuid)
 	if err != nil {
 		return err
 	}
@@ -201,7 +214,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 		return errors.Join(growPartition(ctx, f.host, p.device), units.Start(ctx, f.unit))
 	case !p.mounted:
 		err = units.Start(ctx, f.unit)
-	case before != "":
+	case differs:
 		// The options differ. Reloading a mount unit remounts it in place.
 		err = units.ReloadOrRestart(ctx, f.unit)
 	}

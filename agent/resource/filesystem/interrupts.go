@@ -15,8 +15,7 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if !p.make {
-		file := f.unitFile(p.uuid)
-		if changes, err := conffile.Check(f.host, &file); err != nil || changes == "" {
+		if differs, err := f.mountDiffers(p.uuid); err != nil || !differs {
 			return "", err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -39,5 +40,24 @@ func TestWhatAMountInterrupts(t *testing.T) {
 	want.Options = []string{"noatime"}
 	if got := interrupts(t, m.resource(want)); !strings.HasPrefix(got, "mount /data again under ") {
 		t.Errorf("other options: %q", got)
+	}
+}
+
+func TestMountOfAnEarlierReleaseIsOrderedWithoutATurn(t *testing.T) {
+	m := newMachine(t)
+	m.disk("vdb", "", 8)
+	r := m.resource(&agentv1.Filesystem{Disk: 1})
+	if err := r.Apply(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m.mounted("vdb")
+	const name = "etc/systemd/system/data.mount"
+	unit, err := conffile.ReadOptional(r.(*filesystem).host, "/"+name, maxTable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.write(name, strings.Replace(string(unit), beforeServices, "", 1))
+	if diff, turn := check(t, r), interrupts(t, r); !strings.Contains(diff, "+Before=local-fs.target") || turn != "" {
+		t.Errorf("got the difference %q, which interrupts %q", diff, turn)
 	}
 }
