@@ -66,7 +66,9 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 // promoteHeir makes the heir of a slot its holder.
 func (a *applier) promoteHeir(slot *provisionrv1.Slot, heir *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), heir.GetMetadata().GetName()
-	if a.FeatureLevel() >= state.LevelMoves && replacement.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), heir.GetSpec()) {
+	copied := a.FeatureLevel() >= state.LevelMoves && replacement.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), heir.GetSpec())
+	keeps := a.FeatureLevel() >= state.LevelMounts && state.DisksOf(heir) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
+	if copied || keeps {
 		// The data is there from now on, also if the pool changes its mind before the heir is ready.
 		slot = proto.CloneOf(slot)
 		slot.DisksWith = heir.GetSpec()

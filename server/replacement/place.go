@@ -80,6 +80,17 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 	return last
 }
 
+// NeedsNewest reports whether an empty slot must get its pool's newest generation ahead of the waves, whatever brakes them. With the
+// settled one it would start without data that the pool keeps, or put its data where the newest cannot follow.
+func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index uint32) bool {
+	if !keepsAny(newest.GetSpec().GetHardware()) {
+		return false
+	}
+	direct, first := Decide(s, Slot{Pool: newest, Index: index}), Decide(s, Slot{Pool: settled, Index: index})
+	then := Decide(s, Slot{Pool: newest, Index: index, Old: foreseen(first.To, first.Set, first.To.GetPoolGeneration())})
+	return len(direct.With(LeftBehind)) < len(first.With(LeftBehind)) || direct.Block == nil && then.Block.Ambiguous()
+}
+
 // Interim returns the [Successor] that a slot may get before the waves bring it the pool's newest generation, or nil.
 func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	slot := state.SlotNamed(pool.GetMetadata().GetName(), index)
@@ -90,6 +101,9 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	}
 	braked := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
 	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || !braked && !s.HasMachines(pool.GetMetadata().GetName()) {
+		return nil
+	}
+	if holder == nil && NeedsNewest(s, pool, s.PoolAt(pool, state.Wanted(pool, nil)), index) {
 		return nil
 	}
 	return Successor(s, pool, index)

@@ -129,14 +129,11 @@ func (b *budget) rolloutInput(p *planner) change.Pool {
 // too, unless the settled generation is itself unproven.
 func (b *budget) generationOf(p *planner, index uint32) uint64 {
 	r := b.rollout
-	left := func(generation uint64) int {
-		return len(b.refill(p, b.slots[index], generation).With(replacement.LeftBehind))
-	}
 	fails := func(index uint32) bool { return b.slots[index].failures(r.Settled) > 0 }
 	switch {
 	case r.Settled == r.Generation:
-	case left(r.Generation) < left(r.Settled):
-		return r.Generation // No brake is worth a start without data that the pool keeps.
+	case replacement.NeedsNewest(p.Snapshot, b.poolAt(p, r.Generation), b.poolAt(p, r.Settled), index):
+		return r.Generation
 	case r.Halted != "":
 	case b.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
