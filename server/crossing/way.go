@@ -100,17 +100,9 @@ func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Way {
 			}
 		}
 	}
-	var relays []End
-	machines := uint32(1) // An heir comes before a machine goes.
-	for p := range s.Pools() {
-		if part := p.GetSpec().GetVpn(); part.GetName() == name {
-			if machines += p.GetSpec().GetSize(); part.GetRelay() && p.GetSpec().GetSize() > 0 {
-				relays = append(relays, endsOf(s, p)...)
-			}
-		}
-	}
+	machines, relays := Members(s, name)
 	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
-	mesh := len(relays) == 0 || machines <= limit
+	mesh := len(relays) == 0 || machines < limit // An heir comes before a machine goes.
 	check := fmt.Sprintf("check that UDP port %d is open between the networks, and see `wg show pvn0` on both machines",
 		cmp.Or(vpn.GetSpec().GetPort(), state.DefaultVpnPort))
 	const addRelay = "add a pool with `vpn: {name: %s, relay: true}` and placement.publicAddress in one of the networks"
@@ -160,4 +152,17 @@ func hostRoutes(s *state.Snapshot, x, y string) bool {
 func sameHost(s *state.Snapshot, x, y string) bool {
 	a, b := s.Provider(s.Network(x).GetSpec().GetProvider()), s.Provider(s.Network(y).GetSpec().GetProvider())
 	return spec.OnHost(a) && spec.OnHost(b) && spec.Owner(a) == spec.Owner(b)
+}
+
+// Members counts the machines that pools want in a VPN, and returns where its relays are.
+func Members(s *state.Snapshot, vpn string) (machines uint32, relays []End) {
+	for p := range s.Pools() {
+		if part := p.GetSpec().GetVpn(); part.GetName() == vpn {
+			machines += p.GetSpec().GetSize()
+			if part.GetRelay() && p.GetSpec().GetSize() > 0 {
+				relays = append(relays, endsOf(s, p)...)
+			}
+		}
+	}
+	return machines, relays
 }

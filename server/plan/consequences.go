@@ -3,7 +3,6 @@ package plan
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/firewall"
@@ -11,12 +10,10 @@ import (
 	"github.com/provisionr/provisionr/internal/spec/lint"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/crossing"
 	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// action matches the start of a template action. Other programs use the same syntax, so a match is only a warning.
-var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
 // consequences describes how a pool change affects its machines, and reports whether any come or go. The future state determines which
 // are removed.
@@ -28,7 +25,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		then = after
 	}
 	respecified := before != nil && reconfigured(snapshot, future, name)
-	var created, replaced, moved, deleted int
+	var replaced, deleted int
 	said := bySlots{slots: map[sentence][]string{}}
 	lines, lost := (*listing)(&c.Machines), (*listing)(&c.Losses)
 	outcomes := r.outcomes(then)
@@ -37,16 +34,17 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		case !o.stays:
 		case o.machine == nil, o.Differs == "" && leaving(o.machine):
 			lines.add("create %s", o.slot)
-			created++
+			turnover = true
 		case o.Differs != "":
 			lines.add("replace %s", o.slot)
+			turnover = true
 			if o.was.Differs == "" {
 				r.loseMachine(MachineReplaced, o.machine)
 			}
 			lost.add("machine %s is replaced, with %s: %s", o.slot, o.Loss(), o.Differs)
 			if !o.Misplaced {
 				replaced++
-			} else if moved++; o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
+			} else if o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
 				r.describeMove(then, o, said.of(o.slot), c)
 			}
 		case respecified:
@@ -54,7 +52,8 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		}
 	}
 	for _, o := range outcomes {
-		if r.describeDisks(then, o, said.of(o.slot), c); o.stays {
+		r.describeDisks(then, o, said.of(o.slot), c)
+		if o.stays {
 			r.describeInterim(then, o.To.GetIndex(), &said, c)
 		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
@@ -98,11 +97,6 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if before == nil && size == 0 && after.GetSpec().GetScaling() == nil {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", name))
 	}
-	for _, f := range after.GetSpec().GetFiles() {
-		if action.MatchString(f.GetContent()) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s contains {{ }}, which is written literally: use template instead of content to render it", f.GetPath()))
-		}
-	}
 	c.Warnings = append(c.Warnings, unwritten(before.GetSpec().GetFiles(), after.GetSpec().GetFiles())...)
 	for _, slot := range unknownMachines(future, after) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
@@ -117,10 +111,8 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 	if slices.ContainsFunc(spec.Providers(after.GetSpec()), containers) {
 		c.Warnings = append(c.Warnings, lint.InContainer(after.GetSpec())...)
 	}
-	if warning := meshLimitWarning(snapshot, after); warning != "" {
-		c.Warnings = append(c.Warnings, warning)
-	}
-	return created+replaced+moved+deleted > 0
+	c.Warnings = append(c.Warnings, meshLimitWarnings(future, after.GetSpec().GetVpn().GetName())...)
+	return turnover || deleted > 0
 }
 
 // leaving reports whether a machine goes whatever its pool's spec becomes.
@@ -157,23 +149,17 @@ func unknownMachines(future *state.Snapshot, pool *provisionrv1.Pool) (names []s
 	return names
 }
 
-// meshLimitWarning warns if a pool grows a VPN without relays beyond its mesh limit.
-func meshLimitWarning(snapshot *state.Snapshot, pool *provisionrv1.Pool) string {
-	name := pool.GetSpec().GetVpn().GetName()
-	vpn := snapshot.Vpn(name)
+// meshLimitWarnings warns if a VPN without relays is beyond its mesh limit.
+func meshLimitWarnings(future *state.Snapshot, name string) []string {
+	vpn := future.Vpn(name)
 	if vpn == nil {
-		return ""
+		return nil
 	}
-	relay, machines := pool.GetSpec().GetVpn().GetRelay(), pool.GetSpec().GetSize()
-	for other := range snapshot.Pools() {
-		if other.GetMetadata().GetName() != pool.GetMetadata().GetName() && other.GetSpec().GetVpn().GetName() == name {
-			machines += other.GetSpec().GetSize()
-			relay = relay || other.GetSpec().GetVpn().GetRelay()
-		}
-	}
+	machines, relays := crossing.Members(future, name)
 	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
-	if relay || machines <= limit {
-		return ""
+	if len(relays) > 0 || machines <= limit {
+		return nil
 	}
-	return fmt.Sprintf("vpn %s would have %d machines, more than its meshLimit of %d, and no relay: each new machine reconfigures all others. Set vpn: {name: %s, relay: true} on a pool that all machines can reach", name, machines, limit, name)
+	return []string{fmt.Sprintf("vpn %s would have %d machines, more than its meshLimit of %d, and no relay: each new machine reconfigures "+
+		"all others. Set vpn: {name: %[1]s, relay: true} on a pool that all machines can reach", name, machines, limit)}
 }

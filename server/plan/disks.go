@@ -22,7 +22,8 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 	for _, d := range o.Disks {
 		changes := !slices.Contains(o.was.Disks, d) || o.was.Block != nil
 		lose := func(kind LossKind, at, format string) {
-			if say(&c.Losses, format, d, at); changes {
+			say(&c.Losses, format, d, at)
+			if changes {
 				r.lose(kind, c.Name, fmt.Sprint(o.slot, d))
 			}
 		}

@@ -64,6 +64,7 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 	for _, d := range o.With(replacement.Copied) {
 		if data := replacement.Data(r.After, o.slot); data == nil || data.GetReleased() {
 			say(&c.Losses, "if the move reaches SLOTS before it has ever been ready, the next machine starts without the data on kept %s", d)
+			r.lose(DiskLeftBehind, c.Name, fmt.Sprint(o.slot, d))
 		}
 	}
 	r.describeDisks(pool, o, say, c)
@@ -98,15 +99,12 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 	}
 	missing := 0
 	for index := range state.FinalNumbers(pool) {
-		switch {
-		case have[index]:
-		case missing < maxMissing:
-			missing++
-			out = append(out, &provisionrv1.MachinePlan{
-				Machine: fmt.Sprintf("%s-%d", name, index), Error: "it does not exist yet: it would be created",
-			})
-		default:
-			missing++
+		if have[index] {
+			continue
+		}
+		missing++
+		if missing <= maxMissing {
+			out = append(out, &provisionrv1.MachinePlan{Machine: state.SlotNamed(name, index), Error: "it does not exist yet: it would be created"})
 		}
 	}
 	if missing > maxMissing {

@@ -49,7 +49,6 @@ func (r *Plan) applying(ctx context.Context) error {
 		if p := o.GetPool(); p != nil {
 			turnover = r.consequences(before.GetPool(), p, c)
 			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
-			c.Warnings = append(c.Warnings, cronWarnings(p.GetSpec())...)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
 			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)
 			fleetConsequences(snapshot, before.GetPool(), p, c, r.Now)
@@ -77,7 +76,7 @@ func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChan
 
 // zoneConsequences warns of changes that would break validation or zone transfers.
 func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
-	if signs(before) && !signs(after) {
+	if state.Signed(before) && !state.Signed(after) {
 		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
 	}
 	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
@@ -85,9 +84,4 @@ func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone
 			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
 		}
 	}
-}
-
-func signs(z *provisionrv1.Zone) bool {
-	mode := z.GetSpec().GetDnssec()
-	return mode != "" && mode != "off"
 }

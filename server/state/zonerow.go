@@ -130,3 +130,8 @@ func ShareFields(to, from proto.Message) {
 		return true
 	})
 }
+
+// Signed reports whether a zone asks for DNSSEC.
+func Signed(z *provisionrv1.Zone) bool {
+	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
+}

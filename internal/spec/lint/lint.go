@@ -5,6 +5,7 @@ package lint
 import (
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -14,6 +15,9 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
+
+// action matches the start of a template action. Other programs use the same syntax.
+var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
 // Pool returns the warnings that the spec alone gives rise to.
 func Pool(spec *provisionrv1.PoolSpec) (warnings []string) {
@@ -39,7 +43,12 @@ func Pool(spec *provisionrv1.PoolSpec) (warnings []string) {
 	for _, c := range spec.GetChecks() {
 		check("check "+c.GetName(), c.GetHttp())
 	}
-	return warnings
+	for _, f := range spec.GetFiles() {
+		if action.MatchString(f.GetContent()) {
+			warnings = append(warnings, f.GetPath()+" contains {{ }}, which is written literally: use template instead of content to render it")
+		}
+	}
+	return append(warnings, cronWarnings(spec)...)
 }
 
 func urlFault(address string) string {

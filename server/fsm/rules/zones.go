@@ -62,13 +62,13 @@ func DomainIsFree(s *state.Snapshot, name, domain string) *errs.Error {
 // Nesting refuses nested zones if either is signed: without delegations, a signed zone denies that the inner one exists. Existing
 // nesting is tolerated.
 func Nesting(s *state.Snapshot, present, zone *provisionrv1.Zone) *errs.Error {
-	domain, signed := zone.GetSpec().GetDomain(), isSigned(zone)
+	domain, signed := zone.GetSpec().GetDomain(), state.Signed(zone)
 	was := present != nil && present.GetSpec().GetDomain() == domain
 	for other := range s.Zones() {
 		theirs := other.GetSpec().GetDomain()
-		if other.GetMetadata().GetName() == zone.GetMetadata().GetName() || !signed && !isSigned(other) ||
+		if other.GetMetadata().GetName() == zone.GetMetadata().GetName() || !signed && !state.Signed(other) ||
 			!strings.HasSuffix(domain, "."+theirs) && !strings.HasSuffix(theirs, "."+domain) ||
-			was && (isSigned(present) || isSigned(other)) {
+			was && (state.Signed(present) || state.Signed(other)) {
 			continue
 		}
 		where := "around"
@@ -80,8 +80,4 @@ func Nesting(s *state.Snapshot, present, zone *provisionrv1.Zone) *errs.Error {
 			WithHint("choose domains that are not nested, or set dnssec of both zones to off")
 	}
 	return nil
-}
-
-func isSigned(z *provisionrv1.Zone) bool {
-	return z.GetSpec().GetDnssec() == "presigned" || z.GetSpec().GetDnssec() == "online"
 }
