@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +19,8 @@ import (
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
 	made, why := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
-	switch first := replacement.Interim(r.After, pool, made.GetIndex()).GetSpec().GetProvider(); {
+	underWay := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replacement.Interim(r.After, pool, made.GetIndex()))
+	switch first := underWay.GetSpec().GetProvider(); {
 	case state.FallsBack(pool) && state.Names(pool, first) && first != to.Provider:
 		why = ", or to " + first + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
