@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -37,6 +39,21 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 		notes = append(notes, "not undone: "+line)
 	}
 	return notes
+}
+
+// describeUndo warns if an undo that asks nobody would replace a slot's machine. It may go back further than the change at hand.
+func (r *Plan) describeUndo(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+	if pool.GetSpec().GetRollout().GetOnFailure() != "undo" {
+		return
+	}
+	to, m := r.After.RollbackTarget(pool).GetGeneration(), cmp.Or(replacement.Successor(r.After, pool, o.To.GetIndex()), o.machine)
+	if to == 0 || m == nil {
+		return
+	}
+	if back := decide(r.After, r.After.PoolAt(pool, to), m); back.Differs != "" {
+		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to generation %d, and SLOTS would be replaced, with %s: %s",
+			to, back.Loss(), back.Differs)
+	}
 }
 
 // packagesLeft lists the packages that a return from one spec to another leaves as they are.
