@@ -155,6 +155,7 @@ func (w *walk) runAgent(m *machine) {
 	before := m.config
 	if m.converge(); before != "" && m.config != "" && m.config != before {
 		m.busy, m.seen = time.Now().Add(restartTakes), nil
+		w.reportBusy(m)
 		return
 	}
 	if m.foreign != nil {
@@ -162,6 +163,14 @@ func (w *walk) runAgent(m *machine) {
 	}
 	w.receive(m)
 	w.report(m)
+}
+
+// reportBusy follows the agent's reporter, which takes its last success back while a change is slow.
+func (w *walk) reportBusy(m *machine) {
+	if status := proto.CloneOf(w.Read().Machine(m.id).GetStatus().GetAgent()); status != nil {
+		status.Converged, status.Failed, status.Message, status.Reported = false, false, "changing service/app", timestamppb.Now()
+		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: m.id, Agent: status}}})
+	}
 }
 
 // badConfig is the content of the service's file with which it crashes.
