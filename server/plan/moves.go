@@ -24,6 +24,9 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *pr
 	case state.FallsBack(pool) && state.Names(pool, first) && first != to.Provider:
 		why = ", or to " + first + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
+		if anew := state.ProviderFor(pool, made.GetIndex()); anew != to.Provider && len(o.With(replacement.Reattached)) == 0 {
+			why = ", or to " + anew + " if the machine dies first"
+		}
 	case state.Names(pool, from.Provider):
 		why = ", because slots are spread by their number; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
