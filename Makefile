@@ -21,7 +21,7 @@ ifeq ($(COMMIT),)
 GOFLAGS += -buildvcs=false
 endif
 export CGO_ENABLED := 0
-test-race test-all-race compile-race: CGO_ENABLED := 1
+test-race compile-race: CGO_ENABLED := 1
 
 # Compiler, linker and checkers need 40 % less time if they collect garbage only at a quarter of the host's memory, or 4 GiB. This
 # changes nothing in what they produce.
@@ -58,7 +58,7 @@ rootfs: prerequisites
 
 .PHONY: test
 test: ## Run the tests: each capability once
-	@GOAL=1800 tools/stages prerequisites 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
+	@GOAL=1500 tools/stages prerequisites 'test-prerequisites build' 'test-machine meanwhile' 'test-unit test-race'
 
 # Machines leave the processors idle while they wait. Work without deadlines takes that time.
 .PHONY: meanwhile
@@ -160,7 +160,7 @@ test-unit: ## Run the tests that boot no machines
 	$(call tests,unit) -short -timeout 20m $$(go list ./... | grep -vxF "$$(go list $(CONCURRENT))")
 
 # Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
-# server/reconcile, whose tests live through hours of virtual time: test-all-race has it.
+# server/reconcile, whose tests live through hours of virtual time: test-long has it.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/stub ./agent/watch ./agent/confirm ./dnsserver ./dnsserver/transfer \
 	./server ./server/api ./server/ca ./server/cluster ./server/consensus ./server/dnszone ./server/fleet ./server/member \
 	./server/rest ./server/session ./server/state ./server/workflow
@@ -191,11 +191,14 @@ HEAVY := '^Test(Console|Hadoop)$$'
 # These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
 SLOW := '^Test(Lockout|Qemu)$$'
 
+# test-unit runs this one.
+UNBOOTED := '^TestAgentsAcceptWhatIsAdmitted$$'
+
 .PHONY: e2e-slow e2e-rest
 e2e-slow:
 	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
 e2e-rest:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 3 -skip $(SLOW)'|'$(HEAVY) ./e2e
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 4 -skip $(SLOW)'|'$(HEAVY)'|'$(UNBOOTED) ./e2e
 
 # The suites of e2e/console: $(call console,SUITE).
 console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e
@@ -207,13 +210,13 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 ##@ Test in depth
 
 .PHONY: test-long
-test-long: released test-prerequisites ## Run the tests at full depth: more rounds, seeds and faults, everything under the race detector (hours)
-	@tools/stages build lint test-all-race test-machine-long simulate walk fault-runs test-power test-openstack test-api test-tofu \
-		test-releases test-keycloak test-collector test-libvirt
+test-long: build ## Run the tests at full depth on new seeds: the given PARTS, or all that have not passed at this commit (hours)
+	@tools/prerequisites long
+	@PROGRAMS='$(PROGRAMS)' PROVIDERS='$(PROVIDERS)' tools/long/run $(PARTS)
 
-.PHONY: test-all-race
-test-all-race: ## Run every unit test at full depth under the race detector (long)
-	$(call tests,race) -race -timeout 60m -p 1 ./...
+.PHONY: test-long-summary
+test-long-summary: ## List the parts of test-long, and at which commit each has passed
+	@tools/long/run --summary
 
 .PHONY: released
 released: ## Build the earlier versions that the upgrade tests start from, into bin/released/ (needs the git history)
@@ -223,10 +226,6 @@ released: ## Build the earlier versions that the upgrade tests start from, into 
 test-releases: released test-prerequisites build ## Run the earlier versions' own tests, examples and CLIs against this one (root, long)
 	@tools/released-tests $(BIN)/released-tests
 	go test -count=1 -tags long -timeout 120m ./e2e/releases
-
-.PHONY: test-machine-long
-test-machine-long: released build libvirt-plugin ## Run the tests that boot real machines at full depth (root, long)
-	$(call tests,machine) -count=1 -tags machine,long -timeout 360m -p 1 $(PROGRAMS) $(PROVIDERS) ./e2e ./e2e/controlplane
 
 .PHONY: test-jobs
 test-jobs: test-prerequisites build ## Run the five jobs of examples/jobs from the console, on booted machines (root, long)
@@ -244,11 +243,6 @@ test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and
 test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed on the PATH)
 	go test -count=1 -tags long -run TestSeaweedFS ./server/backup
 
-.PHONY: test-tofu
-test-tofu: build ## Test the OpenTofu provider with a real tofu (long)
-	go test -C client/terraform ./...
-	go test -count=1 -tags machine,long -timeout 40m -run TestOpenTofu ./e2e
-
 .PHONY: test-keycloak
 test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)
 	go test -count=1 -tags long -timeout 20m -run TestKeycloak ./cmd/provisionr/internal/host
@@ -259,9 +253,10 @@ test-collector: ## Test traces with a real OpenTelemetry Collector (long)
 	go vet -C tools/collector .
 	go test -count=1 -tags long -timeout 20m -run TestCollector ./cmd/provisionr/internal/host
 
-# The plugin is checked here for the same reason. test-machine-long boots a guest through it.
+# The plugin is checked here for the same reason. TestLibvirt in e2e boots a guest through it.
 .PHONY: test-libvirt
-test-libvirt: test-prerequisites ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
+test-libvirt: ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
+	@tools/prerequisites long
 	cd server/provider/libvirt && go vet -tags machine . && $(LAZY) $$(cd $(CURDIR) && $(TOOL) -n staticcheck) -tags machine .
 	go test -C server/provider/libvirt -count=1 -tags machine -timeout 40m .
 

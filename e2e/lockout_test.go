@@ -124,10 +124,8 @@ func (d *dev) reachable(t *testing.T, slot string) {
 
 // badBuild offers an agent that starts and never calls: the one before takes over again.
 func (d *dev) badBuild(t *testing.T) {
-	programs := filepath.Join(d.dir, "programs")
-	if err := os.CopyFS(programs, os.DirFS(filepath.Join(repo, "bin"))); err != nil {
-		t.Fatal(err)
-	}
+	programs := d.t.TempDir()
+	output(t, "sh", "-c", `cp "$0"-* "$1"`, binary("provisionr"), programs)
 	agents, err := filepath.Glob(filepath.Join(programs, "provisionr-agent-*"))
 	if err != nil || len(agents) == 0 {
 		t.Fatal("no agents", err)

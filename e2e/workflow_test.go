@@ -53,6 +53,7 @@ touch /run/first-boot`
 func TestWorkflows(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
+	d.drainQuickly()
 	d.pv("secret", "set", "key", "--from-file", d.write("key", "swordfish"))
 	d.pv("apply", "-f", d.manifest(operated), "--yes", "--timeout", "10m")
 	d.pv("workflow", "install", "support-bundle", "rolling-restart", "renew-secret", "security-updates", "retire-machine")

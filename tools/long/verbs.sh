@@ -1,0 +1,31 @@
+# shellcheck shell=bash
+# The verbs of tools/long/parts.
+
+# tests ARGUMENT... shows each test as it ends, and what it logged if it fails. A test that times out cleans nothing up, so the limit is
+# twice that of a part.
+tests() { go tool -modfile=tools/go.mod gotestsum --format "${FORMAT:-testname}" -- -vet=off -count=1 -timeout 80m "$@"; }
+
+# named VERB prints the arguments that the parts give to a verb.
+named() { grep '^[a-z]' tools/long/parts | grep -oP "\b$1 \K[^;]+" | tr ' ' '\n'; }
+
+# machine ARGUMENT... runs tests that need root. Providers change settings of the host and compare them in the end: one at a time.
+machine() { tests -tags machine,long -p 1 -parallel 2 "$@"; }
+
+# pattern reads names such as Pool or Truth/kernel, and prints what selects exactly those tests.
+pattern() { sed 's,/,$/^,g; s/.*/^Test&$/' | paste -sd '|'; }
+
+# booted NAME... runs tests of e2e.
+booted() { machine ./e2e -run "$(printf '%s\n' "$@" | pattern)" -walk-seed "$SEED"; }
+
+# booted_rest runs the tests and subtests of e2e that no part names.
+booted_rest() { machine ./e2e -skip "$(named booted | pattern)"; }
+
+# raced PACKAGE... runs unit tests at full depth under the race detector.
+raced() { CGO_ENABLED=1 FORMAT=pkgname tests -race -p 1 "$@"; }
+
+# raced_rest does so for the packages that no part names.
+raced_rest() {
+	local rest
+	mapfile -t rest < <(go list ./... | grep -vxF "$(named raced | xargs go list)")
+	raced "${rest[@]}"
+}
