@@ -56,6 +56,12 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots,
 		return
 	}
 	say := said.of(o.slot)
+	holder := r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
+	if holder != nil && state.SkipsCopy(pool) && !state.SkipsCopy(r.Before.Pool(c.Name)) {
+		// That policy holds at once, and so for the move that brings this machine.
+		is, was := replacement.Of(r.After, holder, time.Time{}), replacement.Of(r.Before, holder, time.Time{})
+		r.describeDisks(pool, outcome{Replacement: is, was: was, slot: o.slot, machine: holder, stays: true}, say, c)
+	}
 	o.Replacement, o.was = decide(r.After, pool, o.machine), replacement.Of(r.After, o.machine, time.Time{})
 	if o.Differs != "" {
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced, with %s: %s",

@@ -127,15 +127,16 @@ func (b *budget) makeMovers(p *planner, slots []*slot, surge int) {
 	for _, last := range []bool{false, true} {
 		for _, s := range slots {
 			wanted := state.Wanted(b.pool, s.holder)
+			drains := s.holder.GetStatus().GetPhase() == draining
 			braked := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
 			switch {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
-				if !braked && s.holder.GetStatus().GetPhase() == draining { // The waves wait for a machine that leaves.
+				if !braked && drains { // The waves wait for a machine that leaves.
 					p.add(Action{Op: Release, Pool: b.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
-			case braked && s.holder.GetStatus().GetPhase() != draining:
-			case serves(s) && (surge >= s.Surge || !r.KnowsLast()), !serves(s) && repairs >= max(1, b.safety.maxUnavailable):
+			case braked && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
+			case !serves(s) && !drains && repairs >= max(1, b.safety.maxUnavailable): // Repairs wait for one that drains.
 			case !b.hasRoom(p, s, wanted):
 				b.crowded = cmp.Or(b.crowded, s)
 			case serves(s):
