@@ -23,6 +23,9 @@ var (
 func TestSeeds(t *testing.T) {
 	counts, seed, failures := map[string]int{}, *first, 0
 	for began := time.Now(); seed < *first+*seeds || time.Since(began) < *during; seed++ {
+		if walked := seed - *first; walked > 0 && walked%100 == 0 {
+			t.Logf("%d seeds so far: %d failed", walked, failures)
+		}
 		script := draw(seed)
 		r := play(t, script)
 		for what, n := range r.counts {

@@ -43,7 +43,10 @@ func insteadOfRecovery(snapshot *state.Snapshot, m *provisionrv1.Machine) string
 // addMove makes a machine's line in a rollout say what the move of its slot waits for, if it moves.
 func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, r replacement.Replacement) {
 	holder, heir := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
-	if r.Recovers {
+	switch {
+	case r.Recovers && r.Block.Ambiguous():
+		line.Reason += "; " + r.Block.String()
+	case r.Recovers:
 		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
 			state.PlaceOf(holder), slot.Name, insteadOfRecovery(snapshot, holder))
 		// It has the disks of its time, and may well fail with the pool's spec. Only the move counts, which halts if it fails.

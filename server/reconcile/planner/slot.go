@@ -61,7 +61,9 @@ func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
 func (s *slot) copying() bool { return s.heir != nil && s.Copies }
 
 // blocked reports whether the holder should be replaced, but its data could not follow.
-func (s *slot) blocked() bool { return s.Cause != replacement.None && s.Block.Ambiguous() }
+func (s *slot) blocked() bool {
+	return (s.Cause != replacement.None || s.outdated != "") && s.Block.Ambiguous()
+}
 
 // failures counts the slot's machines that failed to come up with a generation.
 func (s *slot) failures(generation uint64) (n int) {
