@@ -31,10 +31,10 @@ func TestAgentsAcceptWhatIsAdmitted(t *testing.T) {
 	if err := usable(objects); err != nil {
 		t.Fatal(err)
 	}
-	// In short, each field is given a fifth of the texts, the next one others.
+	// In short, each field is given four or five of the texts, the next one others.
 	every, tried, admitted := 1, 0, 0
 	if testing.Short() {
-		every = 5
+		every = 13
 	}
 	for i, o := range objects {
 		if o.GetPool() == nil && o.GetNetwork() == nil && o.GetVpn() == nil && o.GetVpnPeer() == nil {

@@ -52,11 +52,23 @@ func pool(owner string) *agentv1.PoolComponent {
 // play has a machine converge and returns all that it reported until it was proven.
 func play(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, enough func(*agentv1.Report) bool) *agentv1.Report {
 	t.Helper()
+	give(t, in, p)
+	return await(t, in, enough)
+}
+
+// give sends a machine its desired state.
+func give(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent) {
+	t.Helper()
 	d, components := agenttest.Desired(t, p)
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
 	for _, c := range components {
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: c}})
 	}
+}
+
+// await acknowledges and merges a machine's reports until they are enough.
+func await(t *testing.T, in *agenttest.Session, enough func(*agentv1.Report) bool) *agentv1.Report {
+	t.Helper()
 	all := &agentv1.Report{}
 	for !enough(all) {
 		m, err := in.Recv()
@@ -98,7 +110,11 @@ func proven(r *agentv1.Report) bool {
 func TestMachinesLive(t *testing.T) {
 	var machines sync.WaitGroup
 	defer machines.Wait()
-	for range 4 {
+	count := 4
+	if testing.Short() {
+		count = 1
+	}
+	for range count {
 		server, dir := agenttest.New(t, nil), t.TempDir()
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -241,13 +257,19 @@ func TestManyMachines(t *testing.T) {
 			}
 		})
 	}
+	var sessions []*agenttest.Session
 	for range machines {
 		select {
 		case in := <-server.Sessions:
-			play(t, in, pool("zookeeper"), proven)
+			give(t, in, pool("zookeeper"))
+			sessions = append(sessions, in)
 		case <-time.After(patience):
 			t.Fatal("not all machines have a session")
 		}
+	}
+	// A service must run for seconds before it is proven, so all are started first.
+	for _, in := range sessions {
+		await(t, in, proven)
 	}
 	each := (used() - before) / machines
 	t.Logf("a machine takes %d KiB", each>>10)

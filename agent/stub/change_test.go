@@ -82,7 +82,11 @@ func mutated(random *rand.Rand, before *desired.State) *desired.State {
 }
 
 func TestChangedReplicaEqualsAFreshOne(t *testing.T) {
-	for seed := range uint64(8) {
+	seeds := uint64(8)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		random, state := rand.New(rand.NewPCG(seed, 0)), stateOf(peers("web", 36)...)
 		var r *replica
 		for step := range 80 {

@@ -167,6 +167,9 @@ func TestConsoleShowsANewLossBeforeItApplies(t *testing.T) {
 func TestConsoleCreatesPoolsFromEveryExample(t *testing.T) {
 	c, browser, _ := editing(t)
 	for _, recipe := range examples.Recipes() {
+		if testing.Short() && recipe.Name != "postgresql" && recipe.Pool != "web" {
+			continue
+		}
 		editor := c.tab(browser, "/new?provider=local&example="+recipe.Name+"&name="+strings.Replace(recipe.Pool, "web", "shop", 1))
 		if recipe.Name == "postgresql" {
 			editor.shows("1 secret that the cluster lacks", "provisionr secret set postgres-replication")

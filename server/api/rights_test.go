@@ -137,6 +137,9 @@ func TestEveryMethodWithEveryCaller(t *testing.T) {
 		if caller.refused != "" {
 			targets = targets[:1] // More would reach the rate limit for failed authentications.
 		}
+		if testing.Short() && caller.web <= caller.cluster {
+			targets = targets[:1] // Without a grant, all targets are alike.
+		}
 		for m := range everyMethod {
 			required := proto.GetExtension(m.Options(), provisionrv1.E_RequiredRole).(provisionrv1.Role)
 			for _, target := range targets {

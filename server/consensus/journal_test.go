@@ -41,7 +41,11 @@ func journalImages(t testing.TB) (images [][]byte) {
 func TestTornRecordIsDropped(t *testing.T) {
 	images := journalImages(t)
 	// Any subset of the second record's eight sectors may have reached the disk.
-	for written := range 256 {
+	step := 1
+	if testing.Short() {
+		step = 15 // It divides 255, so the whole record is among them.
+	}
+	for written := 0; written < 256; written += step {
 		torn := slices.Clone(images[1])
 		for i := range 8 {
 			if at := 2*blockSize + i*sectorSize; written>>i&1 == 1 {

@@ -15,7 +15,11 @@ import (
 // TestRestoreBesideWrites: a member that joins while a snapshot is restored has its record before or after, whenever it was
 // told that it has.
 func TestRestoreBesideWrites(t *testing.T) {
-	const rounds, joining = 4, 40
+	const joining = 40
+	rounds := 4
+	if testing.Short() {
+		rounds = 1
+	}
 	c := newCluster(t, 1)
 	s := c.servers[0]
 	s.do("", &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{largeZone()}}}})

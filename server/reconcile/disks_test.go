@@ -100,7 +100,11 @@ func TestDiskOfAnotherZone(t *testing.T) {
 
 // TestKeptDisksOnAFaultyCloud kills leaders and machines while a fifth of all calls fail: no slot ever has a second disk.
 func TestKeptDisksOnAFaultyCloud(t *testing.T) {
-	for seed := range uint64(5) {
+	seeds := uint64(5)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			cloud := &providertest.Cloud{
 				Seed: seed, Latency: 100 * time.Millisecond, Lag: 2 * time.Second, FaultRate: 0.2,

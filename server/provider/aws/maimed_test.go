@@ -129,7 +129,12 @@ func (m *maimed) provider(t *testing.T, cluster string, change func(*Config)) *P
 
 // TestConformsToLess runs the suite against a server that has no tokens, heeds neither filters nor the size of pages, has
 // no Parameter Store, no image of Debian's own account, no root device in its images, and not all actions.
-func TestConformsToLess(t *testing.T) { providertest.RunVirtual(t, lesserSuite) }
+func TestConformsToLess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it repeats the whole suite; TestLacks, TestIgnoredFilters and TestWithoutTokens try such a server")
+	}
+	providertest.RunVirtual(t, lesserSuite)
+}
 
 func lesserSuite(t *testing.T) providertest.Config {
 	c := startVirtualCloud(t, ec2test.Config{Seed: 4})
@@ -152,9 +157,6 @@ func lesserSuite(t *testing.T) providertest.Config {
 		providertest.Pagination:       "the case counts the calls for full pages",
 		providertest.ConcurrentLaunch: "nothing but tokens keeps calls at the same moment apart",
 	})
-	if testing.Short() {
-		s.Without[providertest.KeptDiskFaults] = "TestConforms has it, and it repeats a launch for each call"
-	}
 	return s
 }
 

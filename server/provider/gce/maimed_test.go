@@ -95,6 +95,9 @@ var optional = regexp.MustCompile(`/wait$|/aggregated/|^PATCH |/images/family/|^
 // choice of fields and no request id, whose region tells neither zones nor quotas and whose operations are of no zone and
 // done at once.
 func TestConformsToLess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it repeats the whole suite; TestLacks and TestIgnoredFilters try such a server")
+	}
 	h := newHarness(t, gcetest.Config{Pending: 1, Running: 1})
 	h.http = &http.Client{Transport: &maimed{
 		next: providertest.InOrder(http.DefaultTransport), lacks: optional, status: http.StatusNotImplemented,

@@ -78,6 +78,7 @@ func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 
 // TestTeamSignsInAndOperatesItsPool follows docs/access.md with a real issuer.
 func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
+	t.Parallel()
 	s, issuer := newSite(t), issuertest.Start(t)
 	s.add("s1", "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
 	defer s.shutDown("s1")

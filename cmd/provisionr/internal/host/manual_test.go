@@ -52,6 +52,7 @@ func (s *site) write(name string, content []byte) {
 }
 
 func TestDocsKeptDisk(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.add("s1")
 	s.run(strings.Replace(poolOnS1, "size: 1,", "size: 1, hardware: {disks: [{sizeGib: 1, keep: true}]},", 1), "apply", "--yes", "--no-wait", "-f", "-")

@@ -147,6 +147,7 @@ const poolOnS1 = `
 
 // TestHostNeverReturnsFromMaintenance runs the commands of docs/operations.md that move the leadership and give up a provider.
 func TestHostNeverReturnsFromMaintenance(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	for _, name := range []string{"s1", "s2", "s3"} {
 		s.add(name)

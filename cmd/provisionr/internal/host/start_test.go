@@ -75,6 +75,7 @@ func TestOpenSignsInUntilTheCredentialIsRevoked(t *testing.T) {
 }
 
 func TestFromInitToStatus(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.add("s1")
 	s.add("s2")

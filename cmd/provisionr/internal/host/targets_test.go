@@ -39,6 +39,7 @@ func (s *site) says(pairs ...string) {
 }
 
 func TestTargetsAndDeletion(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
 	s.add("s1")
 	s.write("estate.yaml", []byte(estate))

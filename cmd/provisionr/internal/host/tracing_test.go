@@ -69,6 +69,7 @@ func (s *site) postTraced(server, path, body string, status int) {
 
 // The call goes to a follower, so the trace reaches the leader only through the log.
 func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
+	t.Parallel()
 	url, spans := collectSpans(t)
 	s := newSite(t)
 	s.add("s1", "--otlp-endpoint", url)

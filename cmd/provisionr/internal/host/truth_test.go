@@ -175,6 +175,7 @@ func TestEverywhere(t *testing.T) {
 // TestReadyIsTrue changes ready pools. What asks nothing of their machines leaves them ready; of a change that fails on them,
 // nobody is told that it is ready, not even for a moment.
 func TestReadyIsTrue(t *testing.T) {
+	t.Parallel()
 	tries := 20
 	if testing.Short() {
 		tries = 4
