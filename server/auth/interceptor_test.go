@@ -52,6 +52,34 @@ func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 	}
 }
 
+func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
+	d, r, _ := newDoor(t)
+	r.user("ann", viewer)
+	grant := &provisionrv1.Grant{Pool: "web", Role: operator}
+	r.users["ann"].Spec.Grants = []*provisionrv1.Grant{grant}
+	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for role, want := range map[provisionrv1.Role]errs.Kind{operator: "", viewer: errs.Denied} {
+		grant.Role = role
+		if err := d.stillAllowed(s, provisionrv1.MachineService_Exec_FullMethodName); errs.KindOf(err) != want {
+			t.Errorf("as %s: got %v, want %q", role, err, want)
+		}
+	}
+}
+
+func TestEverySelectorNeedsAGrant(t *testing.T) {
+	d, _, _ := newDoor(t)
+	s := &Session{grants: map[string]provisionrv1.Role{"web": operator}}
+	for further, want := range map[string]errs.Kind{"pool/web": "", "pool/db": errs.Denied} {
+		req := &provisionrv1.ExecRequest{Selector: "pool/web", Selectors: []string{further}}
+		if err := d.authorise(s, provisionrv1.MachineService_Exec_FullMethodName, req); errs.KindOf(err) != want {
+			t.Errorf("with %s: got %v, want %q", further, err, want)
+		}
+	}
+}
+
 func TestMay(t *testing.T) {
 	d, _, _ := newDoor(t)
 	s := &Session{grants: map[string]provisionrv1.Role{"web": operator, "db": viewer}}

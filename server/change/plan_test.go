@@ -105,6 +105,20 @@ func TestPlan(t *testing.T) {
 			p.Policy = &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}
 			proven(p, 0)
 		}},
+		{
+			name: "a recovery starts the soak again", waits: "the machines that have generation 2 must stay healthy for 1m0s",
+			change: func(p *change.Pool) {
+				p.Policy = &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}
+				proven(p, 0)
+				p.Slots[0].ProvenAt = now.Add(-time.Hour)
+				p.Slots[0].Holder = &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{Since: timestamppb.New(now)}}
+			},
+		},
+		{name: "checks from before the change release nothing", want: "ask", change: func(p *change.Pool) {
+			proven(p, 0)
+			p.Slots[0].Reported = now.Add(-time.Second)
+			p.Asks, p.Health = true, change.Health{At: now.Add(-2 * time.Second)}
+		}},
 		{name: "one turn at a time", want: "begin m-1", change: func(p *change.Pool) {
 			settled(p)
 			for i := range p.Slots {
@@ -218,6 +232,10 @@ func TestPlan(t *testing.T) {
 		}},
 		{name: "members one at a time", want: "resize 4", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
+		}},
+		{name: "no member leaves during a pause", change: func(p *change.Pool) {
+			p.Generation, p.Done, p.Size, p.Policy = 1, true, 1, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
+			p.Paused = "a freeze"
 		}},
 		{name: "the next member waits for the one before", waits: "zk-3 must be up to date before the pool is resized to 5 machines", change: func(p *change.Pool) {
 			p.Generation, p.Done, p.Size, p.Policy = 1, true, 5, &provisionrv1.RolloutPolicy{MembersAtOnce: 1}

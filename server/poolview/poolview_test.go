@@ -82,6 +82,7 @@ func TestConditions(t *testing.T) {
 	}{
 		"ready":                    {status: &status{Phase: ready}, serving: true},
 		"in its turn":              {status: &status{Phase: ready, Turn: &provisionrv1.Turn{}}, out: true, serving: true},
+		"held":                     {status: &status{Phase: ready, Hold: &provisionrv1.Hold{}}, out: true, serving: true},
 		"about to reboot":          {status: &status{Phase: ready, Reboot: &provisionrv1.Reboot{}}, out: true},
 		"degraded":                 {status: &status{Phase: degraded}, out: true},
 		"silent and down":          {status: &status{Phase: unreachable}, out: true},
@@ -115,6 +116,13 @@ func TestBudgetExamples(t *testing.T) {
 	s.machine(1, &status{Phase: degraded, Turn: turn})
 	if got := s.view().Budget; got.MayRepair() {
 		t.Errorf("during a repair: got %+v, want no second one", got)
+	}
+}
+
+func TestZeroBudgetDeletesAndInterruptsNothing(t *testing.T) {
+	b := poolview.Budget{Max: 0}
+	if b.MayReplace() || b.MayInterrupt() {
+		t.Errorf("may replace: %t, may interrupt: %t, want neither", b.MayReplace(), b.MayInterrupt())
 	}
 }
 
@@ -212,6 +220,23 @@ func TestProofsOfASilentObserverAreMissing(t *testing.T) {
 		got := poolview.Proofs(s.Read(), id, poolview.WithoutSession(nil, false))
 		if diff := cmp.Diff([]*provisionrv1.Proof{want}, got, protocmp.Transform()); diff != "" {
 			t.Errorf("%s: %s", id, diff)
+		}
+	}
+}
+
+func TestOnlyWhatIsListedMayBeUnprovable(t *testing.T) {
+	for _, tt := range []struct {
+		assumption string
+		state      provisionrv1.ProofState
+		excused    bool
+	}{
+		{"clock", provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, true},
+		{"clock", provisionrv1.ProofState_PROOF_STATE_FAILED, false},
+		{"firewall", provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, false},
+	} {
+		proof := &provisionrv1.Proof{Assumption: tt.assumption, State: tt.state}
+		if got := poolview.Objection(proof, []string{"clock"}); (got == nil) != tt.excused {
+			t.Errorf("%v: got the objection %v, want it excused: %t", proof, got, tt.excused)
 		}
 	}
 }

@@ -2,11 +2,14 @@ package session
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -259,8 +262,8 @@ func TestSessionRefused(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 	})
-	t.Run("a user's certificate", func(t *testing.T) {
-		a.cert = m.certificate(t, pki.ID{Cluster: clusterID, Kind: pki.User, Name: "admin"}, nil, time.Hour)
+	t.Run("a user's certificate with the machine's name and key", func(t *testing.T) {
+		a.cert = m.certificate(t, pki.ID{Cluster: clusterID, Kind: pki.User, Name: a.id}, a.key, time.Hour)
 		if _, err := a.connect(m, "127.0.0.1", "b"); err == nil {
 			t.Error("no error")
 		}
@@ -290,5 +293,17 @@ func TestClonedIdentity(t *testing.T) {
 	})
 	if _, ids := m.Sessions(); len(ids) != 0 {
 		t.Errorf("sessions %v", ids)
+	}
+}
+
+// The listener's TLS settings refuse these first, but they are made elsewhere.
+func TestHubIdentifiesOnlyAgents(t *testing.T) {
+	m := start(t, nil)
+	for kind, want := range map[pki.Kind]errs.Kind{pki.Agent: "", pki.User: errs.Denied, pki.Server: errs.Denied} {
+		cert := m.certificate(t, pki.ID{Cluster: clusterID, Kind: kind, Name: "m-1"}, nil, time.Hour)
+		info := credentials.TLSInfo{State: tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert.Leaf}}}
+		if _, _, err := m.identify(peer.NewContext(t.Context(), &peer.Peer{AuthInfo: info})); errs.KindOf(err) != want {
+			t.Errorf("%s: got %v, want %q", kind, err, want)
+		}
 	}
 }

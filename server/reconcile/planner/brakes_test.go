@@ -152,3 +152,15 @@ func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 		}
 	}
 }
+
+func TestPauseHoldsTheEndOfAPool(t *testing.T) {
+	for paused, want := range map[string]bool{"": true, "a freeze": false} {
+		s := newScene(0, func(p *provisionrv1.Pool) {
+			p.Fleet = &provisionrv1.FleetStatus{Expires: timestamppb.New(epoch)}
+			p.Rollout = &provisionrv1.Rollout{Settled: 1, Paused: paused}
+		})
+		if got := s.plan(t, epoch.Add(time.Hour)); slices.Contains(got, "expire web") != want {
+			t.Errorf("paused for %q: planned %q, want the pool to expire: %t", paused, got, want)
+		}
+	}
+}

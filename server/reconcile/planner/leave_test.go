@@ -113,6 +113,22 @@ func TestMustDrain(t *testing.T) {
 	}
 }
 
+// Until beforeLeaving has ended, a machine that was seen idle may take another job.
+func TestIdleCountsOnlyAfterBeforeLeaving(t *testing.T) {
+	cordoned := epoch.Add(time.Minute)
+	now := cordoned.Add(2 * time.Second)
+	for after, want := range map[time.Duration]bool{-time.Second: false, time.Second: true} {
+		s := newTurnScene(0, func(s *provisionrv1.PoolSpec) {
+			s.Jobs, s.Rollout = &provisionrv1.Jobs{}, &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"cordon"}}
+		})
+		left(s, cordoned).machine(1, provisionrv1.Phase_PHASE_DRAINING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 })
+		s.view.Surveys["web"] = planner.JobSurvey{Started: cordoned.Add(after), Ended: now, Idle: map[string]bool{"m-web-1": true}}
+		if got := strings.Join(s.plan(t, now), "\n"); strings.Contains(got, "to terminating") != want {
+			t.Errorf("idle %s after the command: planned %q, want a deletion: %t", after, got, want)
+		}
+	}
+}
+
 func left(s *scene, at time.Time) *scene {
 	s.view.Machine("m-web-1").Left = at
 	return s

@@ -2,6 +2,7 @@ package planner_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,6 +27,23 @@ func TestDeadMachineToReboot(t *testing.T) {
 		}).silent(1, now.Add(-3*time.Minute)).down(1)
 		if got := s.plan(t, now); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// Most machines of the provider and the network answer, so only the pool's own count can tell.
+func TestMoreSilenceThanTheBudgetIsAnOutage(t *testing.T) {
+	for silent, want := range map[uint32]bool{1: true, 2: false} {
+		s := newScene(5, nil)
+		for i := uint32(1); i <= 5; i++ {
+			if i <= silent {
+				s.machine(i, provisionrv1.Phase_PHASE_UNREACHABLE, nil).silent(i, epoch)
+			} else {
+				s.machine(i, readyPhase, nil)
+			}
+		}
+		if got := strings.Join(s.plan(t, epoch.Add(2*time.Hour)), "\n"); strings.Contains(got, "to terminating") != want {
+			t.Errorf("with %d silent: planned %q, want a replacement: %t", silent, got, want)
 		}
 	}
 }
