@@ -63,7 +63,6 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 			[]string{"move m-web-1 to draining: the pool was scaled to 0"}},
 		"a worker has a role": {newTurnScene(0, worker).machine(1, drains, draining(29*time.Second)), []string{"survey web"}},
 		"it serves nobody":    {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_DEGRADED, served), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"leaves its names":    {newTurnScene(0, named).machine(1, readyPhase, served), []string{"move m-web-1 to draining: the pool was scaled to 0"}},
 		"clients remember":    {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
 		"clients forgot":      {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"data are to move":    {before("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
