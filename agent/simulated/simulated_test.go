@@ -52,24 +52,17 @@ func pool(owner string) *agentv1.PoolComponent {
 // play has a machine converge and returns all that it reported until it was proven.
 func play(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, enough func(*agentv1.Report) bool) *agentv1.Report {
 	t.Helper()
-	give(t, in, p)
-	return await(t, in, enough)
-}
-
-// give sends a machine its desired state.
-func give(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent) {
-	t.Helper()
 	d, components := agenttest.Desired(t, p)
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
 	for _, c := range components {
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: c}})
 	}
+	return await(t, in, &agentv1.Report{}, enough)
 }
 
-// await acknowledges and merges a machine's reports until they are enough.
-func await(t *testing.T, in *agenttest.Session, enough func(*agentv1.Report) bool) *agentv1.Report {
+// await adds a machine's further reports to all, until they are enough.
+func await(t *testing.T, in *agenttest.Session, all *agentv1.Report, enough func(*agentv1.Report) bool) *agentv1.Report {
 	t.Helper()
-	all := &agentv1.Report{}
 	for !enough(all) {
 		m, err := in.Recv()
 		if err != nil {
@@ -257,19 +250,18 @@ func TestManyMachines(t *testing.T) {
 			}
 		})
 	}
-	var sessions []*agenttest.Session
+	converged := map[*agenttest.Session]*agentv1.Report{}
 	for range machines {
 		select {
 		case in := <-server.Sessions:
-			give(t, in, pool("zookeeper"))
-			sessions = append(sessions, in)
+			converged[in] = play(t, in, pool("zookeeper"), (*agentv1.Report).GetConverged)
 		case <-time.After(patience):
 			t.Fatal("not all machines have a session")
 		}
 	}
 	// A service must run for seconds before it is proven, so all are started first.
-	for _, in := range sessions {
-		await(t, in, proven)
+	for in, report := range converged {
+		await(t, in, report, proven)
 	}
 	each := (used() - before) / machines
 	t.Logf("a machine takes %d KiB", each>>10)

@@ -26,7 +26,7 @@ var (
 
 func TestWhatIsApprovedHappens(t *testing.T) {
 	if *pairs == 0 {
-		*pairs = map[bool]int{false: 300, true: 10}[testing.Short()]
+		*pairs = map[bool]int{false: 300, true: 25}[testing.Short()]
 	}
 	c, random := newCluster(t), rand.New(rand.NewPCG(*seed, 0))
 	was := first(random)
