@@ -126,6 +126,7 @@ lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor,
 	go vet -tags machine,long,openstack,power ./...
 	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,power ./...
 	cd client/terraform && go vet ./... && $(LAZY) $$(cd ../.. && $(TOOL) -n staticcheck) ./...
+	cd tools && go vet ./mutate && go tool staticcheck ./mutate
 	@tools/generated-is-current
 
 # Bundling removes the checkers from node_modules, so it goes first.
@@ -279,6 +280,10 @@ test-openstack: prerequisites ## Test the openstack provider on a real control p
 .PHONY: fault-runs
 fault-runs: ## Have FAULT_RUNS pools (default 2000) live through seeded faults at the test servers of the clouds
 	@tools/fault-runs $${FAULT_RUNS:-2000}
+
+.PHONY: mutate
+mutate: ## Break 40 decisions one at a time, and count how many the short tests notice
+	@go run -C tools ./mutate
 
 .PHONY: fuzz
 fuzz: ## Fuzz every parser of outside bytes for FUZZTIME each (default 30s)

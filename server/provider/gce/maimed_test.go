@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
-	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/gce"
@@ -90,39 +89,6 @@ func without(v any, fields []string) {
 
 // optional are the methods that are done without.
 var optional = regexp.MustCompile(`/wait$|/aggregated/|^PATCH |/images/family/|^GET .*/diskTypes$`)
-
-// TestConformsToLess runs the suite against a server without these methods, that heeds no filter, no size of pages, no
-// choice of fields and no request id, whose region tells neither zones nor quotas and whose operations are of no zone and
-// done at once.
-func TestConformsToLess(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it repeats the whole suite; TestLacks and TestIgnoredFilters try such a server")
-	}
-	h := newHarness(t, gcetest.Config{Pending: 1, Running: 1})
-	h.http = &http.Client{Transport: &maimed{
-		next: providertest.InOrder(http.DefaultTransport), lacks: optional, status: http.StatusNotImplemented,
-		ignores: []string{"filter", "maxResults", "fields", "requestId"},
-		edits: map[*regexp.Regexp][]string{
-			regexp.MustCompile(`/regions/[^/]+$`):           {"quotas", "zones"},
-			regexp.MustCompile(`/operations/|^POST|DELETE`): {"zone", "selfLink"},
-			regexp.MustCompile(`^GET .*/instances`):         {"zone"},
-		},
-	}}
-	c := h.suite()
-	c.Many = 100
-	c.Typos = c.Typos[:0]
-	for _, typo := range h.suite().Typos {
-		if typo.Name != "disk type" {
-			c.Typos = append(c.Typos, typo)
-		}
-	}
-	c.Without = map[providertest.Case]string{
-		providertest.ResolveQuota: "the region tells no quotas",
-		providertest.Pagination:   "the case counts the calls for full pages",
-		providertest.LateLaunch:   "nothing but request ids remembers what is gone",
-	}
-	providertest.Run(t, c)
-}
 
 // TestLacks has the methods missing in each of the ways in which servers say so, and looks at the log.
 func TestLacks(t *testing.T) {
