@@ -5,6 +5,6 @@
 // success it waits 0.2 s, doubling up to 60 s, minus a jitter of up to half. A session has one goroutine that receives, one
 // that sends, and one for each command or verification; all of them exit before the session ends.
 //
-// The send queue holds 64 messages and blocks when full. At most 8 commands, 4 verifications and 16 other requests run at
+// The send queue holds 64 messages and blocks when full. At most 16 commands, 4 verifications and 16 other requests run at
 // once; more are rejected. Output is sent in chunks of at most 32 KiB. Reports are merged, not queued: see [Outbox].
 package link

@@ -81,13 +81,13 @@ func TestExecBoundAndCancel(t *testing.T) {
 	s := agenttest.New(t, nil)
 	start(t, newMachine(t, s))
 	in := session(t, s)
-	ids := strings.Split("abcdefgh", "")
+	ids := strings.Split("abcdefghijklmnop", "")
 	for _, id := range ids {
 		in.Give(t, exec(id, time.Minute, "sleep", "1000"))
 	}
-	in.Give(t, exec("ninth", time.Minute, "true"))
-	if e := collect(t, in, 1)["ninth"]; !strings.Contains(e.err, "close Logs pages") {
-		t.Errorf("ninth: %+v", e)
+	in.Give(t, exec("surplus", time.Minute, "true"))
+	if e := collect(t, in, 1)["surplus"]; !strings.Contains(e.err, "close Logs pages") {
+		t.Errorf("surplus: %+v", e)
 	}
 	for _, id := range ids {
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ExecCancel{ExecCancel: &agentv1.ExecCancel{Id: id}}})

@@ -18,7 +18,7 @@ import (
 const (
 	queueSize   = 64
 	maxVerifies = 4
-	maxExecs    = 8
+	maxExecs    = 16 // A server lets one user have half of them.
 	maxAsks     = 64
 )
 

@@ -32,8 +32,8 @@ const (
 	MaxRequest = 8 << 20
 	// MaxConnections bounds the open connections of one server. Further ones wait.
 	MaxConnections = 32768
-	// MaxWatches bounds the watches that run at a time on one server.
-	MaxWatches = 1000
+	// MaxWatches bounds the watches that run at a time on one server. One user may have half of them.
+	MaxWatches = 2000
 	// FanOut bounds how many machines one call works on at a time.
 	FanOut = 32
 	// MaxWait bounds a long poll.

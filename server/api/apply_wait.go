@@ -20,7 +20,7 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.enterWatch()
+	leave, err := s.enterWatch(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/share"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/auth"
@@ -26,8 +27,8 @@ type base struct {
 	pools    *tracker
 	machines *tracker
 	statuses poolview.Statuses
-	// watches has one token for each watch that runs.
-	watches chan struct{}
+	// watches are counted for each user, and commands for each user and machine.
+	watches, commands share.Limit
 }
 
 func newBase(c Config) *base {
@@ -37,7 +38,8 @@ func newBase(c Config) *base {
 		// A pool's status is derived from its machines.
 		pools:    &tracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
 		machines: &tracker{state: c.State, tables: []state.Table{state.TableMachines}},
-		watches:  make(chan struct{}, MaxWatches),
+		watches:  share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
+		commands: share.Limit{Of: "commands", Each: maxOwnCommands, Hint: fewerCommands},
 	}
 }
 

@@ -76,7 +76,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
 	}
-	leave, err := s.enterWatch()
+	leave, err := s.enterWatch(ctx)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 )
 
 const (
@@ -19,6 +20,9 @@ const (
 	maxExecTimeout     = time.Hour
 	// execGrace is the extra time that a machine has to report a command's timeout.
 	execGrace = 15 * time.Second
+	// maxOwnCommands bounds one user's commands on a machine. It is half of what an agent runs at a time.
+	maxOwnCommands = 8
+	fewerCommands  = "close Logs pages of the console, end `provisionr logs --follow`, or wait for your other commands"
 )
 
 // Exec streams the interleaved output of all machines, labelled by machine. A failure on one machine is a message, not an error of the
@@ -60,7 +64,11 @@ func (s *machineService) execOn(
 		r.Machine = name
 		return out.send(r)
 	}
-	err := s.Agents.Exec(ctx, id, name, req, send)
+	release, err := s.commands.Take(auth.FromContext(ctx).Who() + " on machine " + id)
+	if err == nil {
+		err = s.Agents.Exec(ctx, id, name, req, send)
+		release()
+	}
 	if err == nil {
 		return
 	}

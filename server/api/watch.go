@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/watch"
 )
@@ -20,15 +20,9 @@ type watchService struct {
 // watchPause is the minimum time between two batches of a watch.
 const watchPause = 100 * time.Millisecond
 
-// enterWatch counts a watch against the limit. The caller must call leave.
-func (b *base) enterWatch() (leave func(), err error) {
-	select {
-	case b.watches <- struct{}{}:
-		return func() { <-b.watches }, nil
-	default:
-		return nil, errs.New(errs.Exhausted, "cannot watch: this server has reached its limit of %d watches", MaxWatches).
-			WithHint("try another server, or poll")
-	}
+// enterWatch counts a watch against the limits of the server and of the user. The caller must call leave.
+func (b *base) enterWatch(ctx context.Context) (leave func(), err error) {
+	return b.watches.Take(auth.FromContext(ctx).Who())
 }
 
 func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
@@ -40,7 +34,7 @@ func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerS
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
 	}
-	leave, err := s.enterWatch()
+	leave, err := s.enterWatch(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"maps"
@@ -31,6 +32,14 @@ type Session struct {
 	remote string
 	// check authenticates again with the same credential.
 	check func() (*Session, error)
+}
+
+// Who names the person or else the user, whichever of their credentials they showed. It is "" for a nil session.
+func (s *Session) Who() string {
+	if s == nil {
+		return ""
+	}
+	return cmp.Or(s.Person, s.Caller.GetName())
 }
 
 // RoleOn returns the caller's role on a pool, or on the whole cluster for "". A nil session has no role.

@@ -123,8 +123,8 @@ func (r *request) targetName(ctx context.Context, m *provisionrv1.Machine) strin
 func (t *execTarget) pinned() string { return digest(append([]string{t.selector}, t.running...)) }
 
 // commandKey is the name under which a form's command is kept. Nobody but the caller has access to it, and only at this address.
-func (r *request) commandKey(id string) string {
-	return fmt.Sprintf("%q %q %q %q", r.session.Caller.GetName(), r.session.Credential, r.URL.Path, id)
+func (r *request) commandKey(id string) execution.Key {
+	return execution.Key{User: r.session.Who(), ID: fmt.Sprintf("%q %q %q", r.session.Credential, r.URL.Path, id)}
 }
 
 // submitCommand starts or stops the form's command, and returns its ID. A form that is sent again starts nothing.

@@ -215,18 +215,27 @@ func TestTheNumberOfCommandsIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, release := newFixture(t).withMachines(1), make(chan struct{})
 		f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) { <-release }
-		run := func() (*httptest.ResponseRecorder, string) {
-			return f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "make"))
+		run := func(person string, times int) (w *httptest.ResponseRecorder, location string) {
+			f.person = person
+			for range times {
+				w, location = f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "make"))
+			}
+			return w, location
 		}
-		_, first := run()
-		for range 31 {
-			run()
-		}
-		w, _ := run()
+		_, first := run("ann", 1)
+		w, _ := run("ann", 8)
+		expect(t, w, errs.Exhausted.HTTPStatus(), "you are running 8 others")
+		run("bob", 8)
+		run("cy", 8)
+		_, others := run("dee", 8)
+		w, _ = run("eve", 1)
 		expect(t, w, errs.Exhausted.HTTPStatus(), "is running 32 others")
 		close(release)
 		synctest.Wait()
-		_, last := run()
+		_, last := run("ann", 32)
+		f.person = "dee"
+		expect(t, f.send("GET", others), http.StatusOK, "1 machine: ")
+		f.person = "ann"
 		expect(t, f.send("GET", first), http.StatusOK, "is not here")
 		expect(t, f.send("GET", last), http.StatusOK, "1 machine: ")
 		time.Sleep(time.Hour + time.Second)

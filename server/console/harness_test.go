@@ -36,6 +36,8 @@ type fixture struct {
 	output []*provisionrv1.WorkflowOutput
 	// exec stands in for the machines. Default: commands print nothing.
 	exec machinesFunc
+	// person is who makes the requests.
+	person string
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -63,7 +65,7 @@ func (f *fixture) May(*auth.Session, string, string) bool            { return tr
 func (f *fixture) Issuer() string                                    { return "" }
 
 func (f *fixture) AuthenticateToken(_, _ string) (*auth.Session, error) {
-	return &auth.Session{Caller: &provisionrv1.Caller{Name: markup, Role: provisionrv1.Role_ROLE_ADMIN}}, nil
+	return &auth.Session{Caller: &provisionrv1.Caller{Name: markup, Role: provisionrv1.Role_ROLE_ADMIN}, Person: f.person}, nil
 }
 
 var readMethod = regexp.MustCompile(`/(Get|List|Plan|Diff|Explain|Measure|Audit)`)

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -91,7 +90,7 @@ func (r *request) synchronise(ctx context.Context) (err error) {
 func (r *request) frame() *frame {
 	return &frame{
 		Cluster: r.info, Leaderless: r.leaderless, Navigation: r.navigation(),
-		User: cmp.Or(r.session.Person, r.session.Caller.GetName()), Role: r.session.Caller.GetRole(),
+		User: r.session.Who(), Role: r.session.Caller.GetRole(),
 		CanSignOut: cookie(r.Request, sessionCookie) != "",
 	}
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -101,7 +100,7 @@ func (c *console) confirmLink(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if session, err := c.authenticate(r); err == nil {
-		if present := cmp.Or(session.Person, session.Caller.GetName()); present != v.Holder {
+		if present := session.Who(); present != v.Holder {
 			v.Present = present
 		}
 	}

@@ -53,7 +53,7 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 			return nil, errs.New(errs.Denied, "port %d cannot be confirmed: the allowed ports are %v", port, allowed)
 		}
 	}
-	release, err := h.confirms.acquire(m.GetMetadata().GetName(), "confirmations")
+	release, err := h.confirms.Take(m.GetMetadata().GetName())
 	if err != nil {
 		return nil, err
 	}

@@ -348,30 +348,6 @@ func TestFetch(t *testing.T) {
 	}
 }
 
-func TestPlacesAreBounded(t *testing.T) {
-	p := newConcurrencyLimit(3)
-	var back []func()
-	for _, id := range []string{"m-1", "m-1", "m-2"} {
-		release, err := p.acquire(id, "calls")
-		if err != nil {
-			t.Fatal(err)
-		}
-		back = append(back, release)
-	}
-	if _, err := p.acquire("m-3", "calls"); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("a fourth: %v", err)
-	}
-	back[2]()
-	if _, err := p.acquire("m-1", "calls"); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("a third of one machine: %v", err)
-	}
-	back[0]()
-	back[1]()
-	if p.all != 0 || len(p.taken) != 0 {
-		t.Errorf("%d are left, of %v", p.all, p.taken)
-	}
-}
-
 // TestUnsupportedCalls: a member without the means says so.
 func TestUnsupportedCalls(t *testing.T) {
 	m := start(t, nil)

@@ -38,7 +38,7 @@ func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer
 	if req.GetOffset() > uint64(size) {
 		return errs.New(errs.Invalid, "the program has %d bytes: there is nothing at %d", size, req.GetOffset())
 	}
-	release, err := h.fetches.acquire(m.GetMetadata().GetName(), "transfers of programs")
+	release, err := h.fetches.Take(m.GetMetadata().GetName())
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/share"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -130,7 +131,7 @@ type Hub struct {
 	// checked is the state that endOverwritten saw last.
 	checked state.Mark
 	// confirms and fetches limit how many slow agent calls run at once.
-	confirms, fetches *concurrencyLimit
+	confirms, fetches *share.Limit
 	// Per-machine rate limits.
 	callLimit, reportLimit, eventLimit, factsLimit *rateLimit
 }
@@ -159,7 +160,7 @@ func New(cfg Config) (*Hub, error) {
 		sessions: map[string]*session{}, displaced: map[string]origin{}, changed: make(chan struct{}),
 		behind: map[*session]bool{}, caughtUp: map[*session]bool{},
 		opened: make(chan struct{}, 1), fresh: make(chan struct{}, 1), reports: reports{pending: map[string]*report{}, wake: make(chan struct{}, 1)},
-		confirms: newConcurrencyLimit(maxConfirms), fetches: newConcurrencyLimit(maxFetches),
+		confirms: limitCalls("confirmations", maxConfirms), fetches: limitCalls("transfers of programs", maxFetches),
 		callLimit: newRateLimit(callEvery, callBurst), reportLimit: newRateLimit(reportEvery, reportBurst),
 		eventLimit: newRateLimit(eventEvery, eventBurst), factsLimit: newRateLimit(factsEvery, factsBurst),
 	}

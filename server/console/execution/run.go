@@ -28,7 +28,7 @@ const (
 
 // Run is a command on one or more machines.
 type Run struct {
-	key      string
+	key      Key
 	request  *provisionrv1.ExecRequest
 	expected int
 	stop     context.CancelFunc

@@ -15,11 +15,16 @@ import (
 )
 
 const (
-	// maxRuns bounds a store. The oldest run that has ended makes room, and a new one is refused if all are running.
+	// maxRuns bounds a store. A run that has ended makes room, and a new one is refused if all are running.
 	maxRuns = 32
+	// maxOwn bounds how many of them one user has running.
+	maxOwn = 8
 	// kept is how long a run stays after its end.
 	kept = time.Hour
 )
+
+// Key identifies a run among those of a user.
+type Key struct{ User, ID string }
 
 // Store holds the latest runs. The zero value is ready, and its methods may be called concurrently.
 type Store struct {
@@ -28,13 +33,13 @@ type Store struct {
 }
 
 // Find returns the run with a key, or nil.
-func (s *Store) Find(key string) *Run {
+func (s *Store) Find(key Key) *Run {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.find(key)
 }
 
-func (s *Store) find(key string) *Run {
+func (s *Store) find(key Key) *Run {
 	if i := slices.IndexFunc(s.runs, func(r *Run) bool { return r.key == key }); i >= 0 {
 		return s.runs[i]
 	}
@@ -43,20 +48,15 @@ func (s *Store) find(key string) *Run {
 
 // Start runs a command on the expected number of machines, unless the key has a run already. Only the values of ctx are used.
 func (s *Store) Start(
-	ctx context.Context, key string, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int,
+	ctx context.Context, key Key, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int,
 ) (*Run, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if run := s.find(key); run != nil {
 		return run, nil
 	}
-	if len(s.runs) == maxRuns {
-		oldest := slices.IndexFunc(s.runs, (*Run).ended)
-		if oldest < 0 {
-			return nil, errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).
-				WithHint("wait for one to end, or use provisionr exec")
-		}
-		s.runs = slices.Delete(s.runs, oldest, oldest+1)
+	if err := s.makeRoom(key.User); err != nil {
+		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	run := &Run{
@@ -71,7 +71,33 @@ func (s *Store) Start(
 	return run, nil
 }
 
-func (s *Store) forget(key string) {
+// makeRoom frees a place for a user's run. It drops the oldest output of whoever has most, so that nobody displaces all others.
+func (s *Store) makeRoom(user string) error {
+	var ended []*Run
+	held, running := map[string]int{}, 0
+	for _, r := range s.runs {
+		held[r.key.User]++
+		if r.ended() {
+			ended = append(ended, r)
+		} else if r.key.User == user {
+			running++
+		}
+	}
+	const hint = "wait for one to end, or use provisionr exec"
+	switch {
+	case running >= maxOwn:
+		return errs.New(errs.Exhausted, "cannot run the command: you are running %d others in this console", maxOwn).WithHint(hint)
+	case len(s.runs) < maxRuns:
+		return nil
+	case len(ended) == 0:
+		return errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).WithHint(hint)
+	}
+	dropped := slices.MaxFunc(ended, func(a, b *Run) int { return held[a.key.User] - held[b.key.User] })
+	s.runs = slices.DeleteFunc(s.runs, func(r *Run) bool { return r == dropped })
+	return nil
+}
+
+func (s *Store) forget(key Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.runs = slices.DeleteFunc(s.runs, func(r *Run) bool { return r.key == key && r.ended() })
