@@ -41,7 +41,8 @@ type proposal struct {
 
 type field struct {
 	Name, Label, Help, Value string
-	// Type is an HTML input type, or textarea. Default: text, or a menu if there are choices.
+	// Type is an HTML input type, textarea or secret-lines. Default: text, or a menu if there are choices.
+	// A password and secret lines never show Value.
 	Type     string
 	Choices  []string
 	Required bool

@@ -65,6 +65,7 @@ func actions() map[string]action {
 		"/runs/{name}/{action}":         {proposeSteer, steerRun},
 		"/network/vpns/{name}/add":      {proposeAddPeer, addPeer},
 		"/network/peers/{name}/remove":  {proposeRemovePeer, removePeer},
+		"/secrets/set":                  {proposeSecret, setSecret},
 		"/access/tokens/new":            {proposeToken, createToken},
 		"/access/tokens/{name}/revoke":  {proposeRevoke, revokeToken},
 	}

@@ -10,6 +10,7 @@ import (
 type secretsView struct {
 	Query   string
 	Secrets paged[*provisionrv1.SecretInfo]
+	MaySet  bool
 }
 
 // secretsPage lists secrets and what uses them. Those of which an earlier value is still in use come first.
@@ -20,8 +21,9 @@ func secretsPage(ctx context.Context, r *request) (*page, error) {
 		return matches(query, nameOf(s)) || matches(query, slices.Concat(s.GetPools(), s.GetWorkflows(), s.GetZones())...)
 	})
 	secrets = firstIf(secrets, func(s *provisionrv1.SecretInfo) bool { return len(s.GetEarlier()) > 0 })
+	set := r.offer(provisionrv1.SecretService_PutSecret_FullMethodName, "", link{Text: "Set a secret", URL: "/secrets/set", Primary: true})
 	return &page{
-		view: "secrets", Title: "Secrets", Subtitle: "What manifests refer to by name. Values are never shown",
-		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, paginate(r.URL, "page", secrets)},
+		view: "secrets", Title: "Secrets", Subtitle: "What manifests refer to by name. Values are never shown", Actions: set,
+		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, paginate(r.URL, "page", secrets), set != nil},
 	}, err
 }

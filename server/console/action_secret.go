@@ -1,0 +1,83 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// secretName repeats the rule of PutSecretRequest.name, so that a name is refused before the value is typed.
+var secretName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
+
+// proposeSecret asks for the name, and then for the value below what it affects. The value is thus sent once, and no page carries it.
+func proposeSecret(ctx context.Context, r *request) (*proposal, error) {
+	form := &proposal{
+		method: provisionrv1.SecretService_PutSecret_FullMethodName, title: "Set a secret", command: command("secret set NAME"),
+		parents: []link{{Text: "Secrets", URL: "/secrets"}},
+		Fields:  []field{{Name: "name", Label: "Name", Help: "Lower-case letters, digits and hyphens.", Required: true}},
+	}
+	name := strings.TrimSpace(r.FormValue("name"))
+	if name == "" {
+		return form, nil
+	}
+	if !secretName.MatchString(name) {
+		return form, errs.New(errs.Invalid, "a name has at most 63 lower-case letters, digits and hyphens, and no hyphen at either end")
+	}
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	if err != nil {
+		return nil, err
+	}
+	form.title, form.command = "Set secret "+name, command("secret set", name)
+	form.Button, form.Pinned = "Set secret", map[string]any{"name": name}
+	form.Fields = []field{
+		{Name: "value", Label: "Value", Type: "password", Help: "It is stored encrypted, and never shown again."},
+		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key or a certificate. They are visible here."},
+	}
+	form.Effects = []string{"secret " + name + " is created, and pools that wait for it get it"}
+	for _, secret := range list.GetSecrets() {
+		if nameOf(secret) == name {
+			form.Losses = []string{fmt.Sprintf("the present value, revision %d, is replaced", secret.GetRevision())}
+			form.Effects = effectsOfSecret(secret)
+		}
+	}
+	return form, nil
+}
+
+func effectsOfSecret(secret *provisionrv1.SecretInfo) (effects []string) {
+	for _, pool := range secret.GetPools() {
+		effects = append(effects, "pool "+pool+" gets a new value as a generation, which rolls out and can be undone like any other")
+	}
+	for _, workflow := range secret.GetWorkflows() {
+		effects = append(effects, "workflow "+workflow+" uses it from now on")
+	}
+	for _, zone := range secret.GetZones() {
+		effects = append(effects, "zone "+zone+" uses it for transfers, so its secondaries need it too")
+	}
+	return effects
+}
+
+func setSecret(ctx context.Context, r *request) (*page, error) {
+	// Only the body is read: an address ends up in histories and logs.
+	name, value, lines := r.PostFormValue("name"), r.PostFormValue("value"), unixLines(r.PostFormValue("lines"))
+	if (value == "") == (lines == "") {
+		return nil, errs.New(errs.Invalid, "fill in exactly one of the two fields")
+	}
+	set, err := r.secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: name, Value: []byte(value + lines), RequestId: r.requestID()})
+	var stopped []string
+	for _, rollout := range set.GetRollouts() {
+		if state := rollout.GetState(); state == "paused" || state == "halted" {
+			stopped = append(stopped, rollout.GetPool())
+		}
+	}
+	notice := "Secret " + name + " is set."
+	if stopped != nil {
+		notice += " It waits for a paused or halted rollout in " + fold.Brief(stopped, text.MaxNamed) + "."
+	}
+	return done("/secrets", notice), err
+}
