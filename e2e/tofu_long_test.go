@@ -11,18 +11,22 @@ import (
 	"testing"
 )
 
-// tofu is a real OpenTofu in a copy of the provider's example.
+// tofu is a real OpenTofu or Terraform in a copy of the provider's example.
 type tofu struct {
 	*dev
 	program, config string
 }
 
-// TestOpenTofu takes the example through its life, against a server with simulated machines.
-func TestOpenTofu(t *testing.T) {
-	t.Parallel()
-	program, err := exec.Command(filepath.Join(repo, "tools/tofu")).Output()
+func TestOpenTofu(t *testing.T)  { liveWith(t, "tools/tofu") }
+func TestTerraform(t *testing.T) { liveWith(t, "tools/terraform") }
+
+// liveWith takes the example through its life with the program that a script finds, against a server with simulated machines.
+func liveWith(t *testing.T, script string) {
+	find := exec.Command(filepath.Join(repo, script))
+	find.Stderr = t.Output()
+	program, err := find.Output()
 	if err != nil {
-		t.Fatalf("tools/tofu: %v", err)
+		t.Fatalf("%s: %v", script, err)
 	}
 	plugins := t.TempDir()
 	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
@@ -33,7 +37,7 @@ func TestOpenTofu(t *testing.T) {
 	f.run(2, planChanges, "5 to add")
 	f.run(0, applyChanges, "web-2.shop.internal")
 	f.run(0, planChanges)
-	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
+	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu or Terraform") {
 		t.Errorf("the pool does not say where it comes from:\n%s", pool)
 	}
 	f.importsEverything()
@@ -96,13 +100,14 @@ func (f *tofu) run(code int, command string, texts ...string) {
 	}
 	cmd := exec.CommandContext(f.t.Context(), f.program, strings.Fields(command)...)
 	cmd.Dir, cmd.Env = f.dir, append(f.env(), "TF_CLI_ARGS=-no-color", "TF_INPUT=0", "TF_CLI_CONFIG_FILE="+os.DevNull)
+	cmd.Env = append(cmd.Env, "CHECKPOINT_DISABLE=1") // Terraform would ask its makers for a newer version.
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState.ExitCode() != code {
-		f.t.Fatalf("tofu %s: %v, want exit code %d\n%s", command, err, code, out)
+		f.t.Fatalf("%s: %v, want exit code %d\n%s", command, err, code, out)
 	}
 	for _, text := range texts {
 		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), text) {
-			f.t.Errorf("tofu %s does not print %q:\n%s", command, text, out)
+			f.t.Errorf("%s does not print %q:\n%s", command, text, out)
 		}
 	}
 }
