@@ -29,8 +29,9 @@ func TestConsoleSetsASecretAndNeverShowsIt(t *testing.T) {
 	after(form.press("lines="+strings.Repeat("s3cret", 11000)), "65536 bytes", " s3cret")
 
 	inAddress, asViewer := form, form
-	inAddress.path += "?value=s3cret"
+	inAddress.path += "?value=ignored"
 	after(inAddress.press(""), "exactly one", " s3cret")
+	c.user("viewer", viewer)
 	asViewer.browser = c.web(c.cert(pki.User, "viewer"))
 	after(asViewer.press("value=s3cret"), "Forbidden", " s3cret")
 

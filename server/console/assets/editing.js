@@ -1,11 +1,14 @@
+import { checkOf } from "./problems.js";
+
 /**
- * Asks before a page with unsaved text is left, and loads the editor for that text if the server has it.
+ * Asks before a page with unsaved text is left, and loads the editor for that text.
  * @param {HTMLTextAreaElement} textarea
- * @param {string | undefined} script The editor's address.
+ * @param {string | undefined} script The address of the bundled editor, if the server has it.
  */
 export async function edit(textarea, script) {
   askBeforeLeaving(textarea.form, () => textarea.value !== textarea.defaultValue || "unsaved" in textarea.dataset);
-  if (script) (await import(script)).enhance(textarea);
+  const { enhance } = await import(script || "./plain-editor.js");
+  enhance(textarea, checkOf(textarea));
 }
 
 /**

@@ -3,26 +3,25 @@ import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } 
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { bracketMatching, type IndentContext, indentService } from "@codemirror/language";
+import { type Diagnostic, linter, lintGutter } from "@codemirror/lint";
 import { searchKeymap } from "@codemirror/search";
 import { Prec } from "@codemirror/state";
 import { drawSelection, EditorView, highlightActiveLine, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
+import type { Check } from "../assets/problems.js";
 import { completeManifest } from "./complete";
-import { showProblems } from "./problems";
 import type { Schema } from "./schema";
 import { theme } from "./theme";
 
 const KEYS = "Ctrl+Space suggests fields and values. Tab indents; press Escape first to leave the editor with it.";
 
-/** Replaces a textarea, whose attribute data-check is the address that checks its form. */
-export function enhance(textarea: HTMLTextAreaElement) {
-  const { form, labels, dataset } = textarea;
-  if (!form || !dataset.check) throw new Error("the editor needs a form and the attribute data-check");
+// In milliseconds: how long typing must pause before a check.
+const PAUSE = 500;
 
+/** Replaces a textarea. */
+export function enhance(textarea: HTMLTextAreaElement, check: Check) {
+  const { labels } = textarea;
   const host = element("div", { className: "editor" });
-  const problems = element("ul", { className: "problems" });
-  const status = element("div", { role: "status" });
-  status.append(problems);
-  textarea.after(host, element("small", { className: "keys", textContent: KEYS }), status);
+  textarea.after(host, element("small", { className: "keys", textContent: KEYS }));
 
   // In a shadow root CodeMirror adopts its style sheet. Elsewhere it adds a style element, which the content security policy forbids.
   const root = host.attachShadow({ mode: "open" });
@@ -46,7 +45,8 @@ export function enhance(textarea: HTMLTextAreaElement) {
       // This goes before completion, so that Escape frees the Tab key also when it closes suggestions.
       Prec.highest(keymap.of([{ key: "Escape", run: freeTab, preventDefault: true }])),
       autocompletion({ override: [completeManifest(fetchSchema())], icons: false }),
-      showProblems(form, dataset.check, problems),
+      linter((view) => diagnose(view, check), { delay: PAUSE }),
+      lintGutter(),
       keymap.of([
         { key: "Tab", run: acceptCompletion },
         indentWithTab,
@@ -71,6 +71,14 @@ export function enhance(textarea: HTMLTextAreaElement) {
   addEventListener("pageshow", () => {
     if (textarea.value !== view.state.doc.toString()) view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: textarea.value } });
   });
+}
+
+async function diagnose(view: EditorView, check: Check): Promise<Diagnostic[]> {
+  const problems = await check(({ from }) => {
+    view.dispatch({ selection: { anchor: from }, effects: EditorView.scrollIntoView(from, { yMargin: 80, xMargin: 80 }) });
+    view.focus();
+  });
+  return problems.map((problem) => ({ ...problem, severity: "error" }));
 }
 
 /** Indents a new line after a key without a value, or after the start of a block of text. The language does all other lines. */
