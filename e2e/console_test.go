@@ -20,8 +20,15 @@ import (
 // another project of console/playwright.config.ts.
 func TestConsole(t *testing.T) {
 	t.Parallel()
+	suite := "tests"
+	if testing.Short() {
+		suite = "short"
+	}
+	consoleSuite(t, cmp.Or(os.Getenv("CONSOLE_SUITE"), suite))
+}
+
+func consoleSuite(t *testing.T, suite string) {
 	issuer := issuertest.Start(t)
-	suite := cmp.Or(os.Getenv("CONSOLE_SUITE"), "tests")
 	flags := []string{"--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID}
 	if suite == "pictures" { // Every picture shows the cluster's name.
 		flags = append(flags, "--name", "staging")

@@ -2,7 +2,7 @@ import { expect } from "@playwright/test";
 import jsQR from "jsqr";
 import { apply, applySimulatedPool, cli, follow, more, markup, press, rolledOut, shows, test, until } from "./harness";
 
-test.describe("without JavaScript", () => {
+test.describe("without JavaScript", { tag: "@chromium" }, () => {
   test.use({ javaScriptEnabled: false });
 
   test("scale a pool", async ({ admin: page }) => {
@@ -75,7 +75,7 @@ for (const [button, outcome] of [["Approve", "succeeded"], ["Reject", "rejected"
   });
 }
 
-test("cancel a run", async ({ admin: page }) => {
+test("cancel a run", { tag: "@long" }, async ({ admin: page }) => {
   const run = cli(["workflow", "run", "compact", "--detach", "-p", "note=x"]).match(/compact-\d+/)![0];
   await page.goto(`/runs/${run}`);
   await follow(page, "Cancel run");

@@ -1,7 +1,7 @@
 import { expect } from "@playwright/test";
-import { applySimulatedPool, cli, press, shows, test } from "./harness";
+import { applySimulatedPool, cli, press, rewrite, shows, test } from "./harness";
 
-test.describe("without JavaScript", () => {
+test.describe("without JavaScript", { tag: ["@chromium", "@long"] }, () => {
   test.use({ javaScriptEnabled: false });
 
   test("create a pool from an example, and delete it", async ({ admin: page }) => {
@@ -26,9 +26,8 @@ test("the browser's Back button keeps an edit, and what it began with", async ({
   applySimulatedPool("edited", 0);
   await page.goto("/pools/edited/edit");
   await shows(page, "last applied from standard input");
-  await page.locator(".cm-content").waitFor();
   const text = page.locator("textarea[data-editor]");
-  await page.getByRole("textbox", { name: "Manifest" }).fill((await text.inputValue()).replace("size: 0", "size: 3 # mine"));
+  await rewrite(page, (await text.inputValue()).replace("size: 0", "size: 3 # mine"));
   await press(page, "Plan");
   await shows(page, "spec.size: 0 -> 3");
   const asked = page.waitForEvent("dialog").then((dialog) => dialog.dismiss().then(() => dialog.type()));

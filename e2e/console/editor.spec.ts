@@ -1,14 +1,12 @@
 import { expect, type Page } from "@playwright/test";
-import { follow, test } from "./harness";
+import { follow, rewrite, test } from "./harness";
 
-const editor = (page: Page) => page.getByRole("textbox", { name: "Manifest" }).and(page.locator(".cm-content"));
 const textarea = (page: Page) => page.locator("textarea[data-editor]");
 const pool = "apiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: zk}\nspec:\n";
 
 /** Fills the editor, with the cursor in place of the ‸. */
 async function write(page: Page, text: string) {
-  await editor(page).press("Control+a"); // Playwright's fill would replace only the lines that are drawn.
-  await page.keyboard.insertText(text.replace("‸", ""));
+  await rewrite(page, text.replace("‸", ""));
   for (const _ of text.split("‸")[1] ?? "") await page.keyboard.press("ArrowLeft");
 }
 
@@ -30,6 +28,7 @@ test("the editor completes keys and values by the kind of their document", async
 
 test("the editor marks an error at its line, lets the keyboard go, and asks before text is lost", async ({ admin: page }) => {
   await page.goto("/pools/zk/edit");
+  await expect(page.getByRole("textbox", { name: "Manifest" }).and(page.locator(".cm-content"))).toBeVisible();
   await write(page, `${pool}  sise: 3\n  os: {distribution: debian, release: "12"}\n`);
   await expect(page.locator(".cm-line").nth(4).locator(".cm-lintRange-error")).toHaveText("sise");
   await expect(page.locator(".problems")).toContainText(/Line 5.*size/s);

@@ -51,6 +51,17 @@ export async function shows(page: Page, text: string | RegExp) {
   expect(await page.locator("#injected").count()).toBe(0);
 }
 
+const isChromium = (page: Page) => page.context().browser()?.browserType().name() === "chromium";
+
+/** Replaces the text of either editor. Playwright's fill would replace only the lines that CodeMirror has drawn. */
+export async function rewrite(page: Page, text: string) {
+  await page.locator(".cm-content, .line-numbers + textarea").press("Control+a");
+  if (isChromium(page)) return page.keyboard.insertText(text);
+  // In Firefox insertText presses keys, and the editor would indent each line again.
+  await page.evaluate((text) => navigator.clipboard.writeText(text), text);
+  await page.keyboard.press("Control+v");
+}
+
 export async function signIn(page: Page, secret: string, path = "/") {
   await page.goto(path);
   await page.getByLabel("Token").fill(secret);

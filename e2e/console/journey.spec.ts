@@ -1,7 +1,11 @@
 import { expect, type Page } from "@playwright/test";
-import { follow, more, press, shows, test } from "./harness";
+import { follow, markup, more, newToken, press, rewrite, shows, signIn, test } from "./harness";
 
 const manifest = (page: Page) => page.locator("textarea[data-editor]").inputValue();
+
+// A line that is logged only once the page follows the journal is drawn by the page's script.
+const logOnceFollowed =
+  `systemd-run -q -u note sh -c 'until grep -qsz ^--follow /proc/*/cmdline; do sleep 0.2; done; cat /run/note; sleep 9'`;
 
 async function planAndApply(page: Page, planned: RegExp) {
   await press(page, "Plan");
@@ -15,18 +19,32 @@ async function openMachine(page: Page, name: string) {
 }
 
 // On booted machines, and by clicking and typing alone.
-test("a pool's life without a terminal", async ({ admin: page, expectedErrors }) => {
+test("a pool's life without a terminal", async ({ page, expectedErrors }) => {
   const state = page.locator("#heading .badge");
+  // Other tests do these steps too, so the short suite leaves them out.
+  const repeatedStep = test.info().project.name === "short" ? test.step.skip : test.step;
 
   await test.step("create it from an example", async () => {
-    await page.goto("/");
+    await signIn(page, newToken("operator").secret);
     await follow(page, "New pool");
     await page.getByLabel("Name", { exact: true }).fill("shop");
     await page.getByLabel("Provider").selectOption("local");
     await page.getByRole("radio", { name: /^web/ }).check();
     await press(page, "Continue");
+    await expect(page.getByText("Comments are not kept")).toBeInViewport();
     await planAndApply(page, /create shop-\[1-2\]/);
     await shows(page, /Generation 1\s+done/);
+  });
+
+  await repeatedStep("run a command, and follow what it logs", async () => {
+    await more(page, "Run command");
+    await page.getByLabel("Command").fill(`cat >/run/note <<'END'\n${markup}\nEND\n${logOnceFollowed}; cat /run/note`);
+    await press(page, "Run as root on 2 machines");
+    await shows(page, "2 succeeded");
+    await shows(page, markup);
+    await page.goto("/pools/shop/logs?unit=note");
+    await expect(page.locator("#log > span", { hasText: markup })).toHaveCount(2);
+    await shows(page, "Following");
   });
 
   await test.step("change it with a typo", async () => {
@@ -35,8 +53,7 @@ test("a pool's life without a terminal", async ({ admin: page, expectedErrors })
     const changed = (await manifest(page))
       .replace(/^( *)- path:/m, `$1- {path: ${conf}, content: "client_max_body_sise 32m;"}\n$&`)
       .replace(/^( *)- name: nginx$/m, `$&\n$1  restartOn: [${conf}]`);
-    await page.locator(".cm-content").press("Control+a");
-    await page.keyboard.insertText(changed);
+    await rewrite(page, changed);
     await planAndApply(page, /restart nginx/);
     await shows(page, /Generation 2\s+halted/);
     await expect(page.locator(".waves .bad")).toHaveCount(1);
@@ -54,7 +71,7 @@ test("a pool's life without a terminal", async ({ admin: page, expectedErrors })
     await shows(page, /Generation 3\s+done/);
   });
 
-  await test.step("replace a machine", async () => {
+  await repeatedStep("replace a machine", async () => {
     await openMachine(page, "shop-2");
     await follow(page, "Replace");
     await press(page, "Replace shop-2");

@@ -36,6 +36,7 @@ test("logs follow, keep the reader's place, resume exactly and end with the page
   await hide(false);
   await expect(log).toContainText("line 200");
   expect((await log.innerText()).match(/ line \d+$/gm)).toEqual(Array.from({ length: 200 }, (_, i) => ` line ${i + 1}`));
+  await expect(log.locator("> span", { hasText: ` sh ${markup}` })).toHaveCount(3); // The script has drawn the last two.
   await shows(page, markup);
 
   await page.getByLabel("Filter").fill("LINE 19");
@@ -47,6 +48,19 @@ test("logs follow, keep the reader's place, resume exactly and end with the page
   await page.reload();
   await shows(page, "read the logs of chatty on zk-1");
   await expect(page.locator("main")).not.toContainText("tried to read the logs of chatty");
+});
+
+test("a running command's output appears as text", async ({ admin: page }) => {
+  await page.goto("/machines/zk-1/exec");
+  await page.getByLabel("Command").fill("until [ -s /run/say ]; do sleep 0.1; done; cat /run/say; cat /run/say >&2; sleep 600");
+  await page.getByLabel("Timeout").selectOption("10m");
+  await press(page, "Run as root on 1 machine");
+  await shows(page, "1 to go");
+  onMachine('echo "$0" >/run/say');
+  await expect(page.locator(".terminal")).toHaveText(`${markup} ${markup}`);
+  await shows(page, "1 to go");
+  await press(page, "Stop");
+  await shows(page, /the command was stopped/i);
 });
 
 test("a command runs once, and is audited in words", async ({ admin: page }) => {

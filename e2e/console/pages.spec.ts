@@ -36,18 +36,28 @@ test("each page answers its question within two clicks of the overview", async (
   }
 });
 
-test("each page is accessible and fits a phone", async ({ admin: page, context }) => {
+async function checkPages(page: Page, paths: string[]) {
   // The page must hold still while axe-core measures it.
   const body = "export function follow() {} export const sleep = () => new Promise(() => {});";
   await page.route("/assets/live.js", (route) => route.fulfill({ contentType: "text/javascript", body }));
-  for (const path of [...Object.keys(pages), ...forms]) {
+  for (const path of paths) {
     const response = await page.goto(path);
     expect(response?.headers()["content-security-policy"]).toMatch(/^default-src 'none'(?!.*unsafe)/);
     await checkAccessibility(page);
   }
+}
+
+const sample = ["/", "/machines", "/runs/compact-1", "/pools/web/edit"];
+
+test("a page of each layout is accessible and fits a phone", { tag: "@chromium" }, async ({ admin: page, context }) => {
+  await checkPages(page, sample);
   await context.clearCookies();
   await page.goto("/");
   await checkAccessibility(page);
+});
+
+test("every other page is accessible and fits a phone", { tag: ["@chromium", "@long"] }, async ({ admin: page }) => {
+  await checkPages(page, [...Object.keys(pages), ...forms].filter((path) => !sample.includes(path)));
 });
 
 test("a failure in the matrix leads to its evidence", async ({ admin: page }) => {
@@ -56,15 +66,13 @@ test("a failure in the matrix leads to its evidence", async ({ admin: page }) =>
   await expect(page.locator(":target")).toContainText("not in the quorum");
 });
 
-test("a pool's manifest is copied as the CLI prints it", async ({ admin: page, context }) => {
-  await context.grantPermissions(["clipboard-read", "clipboard-write"]);
+test("a pool's manifest is copied as the CLI prints it", async ({ admin: page }) => {
   await page.goto("/pools/zk/manifest");
   await page.locator("#content [data-copy]").click();
   await expect.poll(() => page.evaluate(() => navigator.clipboard.readText())).toBe(cli(["get", "pool", "zk", "-o", "manifest"]));
 });
 
-test("search by keyboard, copy a command, and choose a theme and exact times", async ({ admin: page, context }) => {
-  await context.grantPermissions(["clipboard-read", "clipboard-write"]);
+test("search by keyboard, copy a command, and choose a theme and exact times", async ({ admin: page }) => {
   await page.goto("/");
   await page.keyboard.type("/zk-1\n");
   await page.waitForURL("/machines/zk-1");

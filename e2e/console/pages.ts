@@ -54,5 +54,6 @@ export const forms = [
   "/machines/zk-2/replace",
   "/workflows/compact/start",
   "/runs/compact-1/answer",
+  "/secrets/set?name=db-password",
   "/access/tokens/new",
 ];

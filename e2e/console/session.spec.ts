@@ -53,12 +53,12 @@ test("a viewer sees no action and cannot perform one", async ({ page }) => {
     expect(response.status(), path).toBe(/audit|access|console|logs/.test(path) ? 403 : 200);
     expect(await response.text(), path).not.toMatch(/class="[^"]*\b(action|terminal)\b|href="[^"]*\/(audit|access|console)"/);
   }
-  const form = { size: 1, from: 6, to: 1, generation: 2, id: "zk-1", name: "x", role: "viewer", days: 1 };
+  const form = { size: 1, from: 6, to: 1, generation: 2, id: "zk-1", name: "x", role: "viewer", days: 1, value: "x" };
   for (const path of [
     ...["scale", "pause", "resume", "undo", "exec", "edit", "delete"].map((verb) => `/pools/web/${verb}`),
     ...["replace", "keep", "drain", "reboot"].map((verb) => `/machines/zk-1/${verb}`),
     ...["/workflows/compact/start", "/runs/compact-1/cancel", "/network/vpns/office/add", "/network/peers/laptop/remove"],
-    ...["/access/tokens/new", "/access/tokens/x/revoke"],
+    ...["/access/tokens/new", "/access/tokens/x/revoke", "/secrets/set"],
   ]) {
     expect((await page.request.get(path)).status(), path).toBe(403);
     expect((await page.request.post(path, { form })).status(), path).toBe(403);
