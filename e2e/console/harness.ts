@@ -51,6 +51,7 @@ export async function shows(page: Page, text: string | RegExp) {
   expect(await page.locator("#injected").count()).toBe(0);
 }
 
+export const isShort = () => base.info().project.name === "short";
 const isChromium = (page: Page) => page.context().browser()?.browserType().name() === "chromium";
 
 /** Replaces the text of either editor. Playwright's fill would replace only the lines that CodeMirror has drawn. */

@@ -1,5 +1,5 @@
 import { expect, type Page } from "@playwright/test";
-import { follow, markup, more, newToken, press, rewrite, shows, signIn, test } from "./harness";
+import { follow, isShort, markup, more, newToken, press, rewrite, shows, signIn, test } from "./harness";
 
 const manifest = (page: Page) => page.locator("textarea[data-editor]").inputValue();
 
@@ -22,7 +22,7 @@ async function openMachine(page: Page, name: string) {
 test("a pool's life without a terminal", async ({ page, expectedErrors }) => {
   const state = page.locator("#heading .badge");
   // Other tests do these steps too, so the short suite leaves them out.
-  const repeatedStep = test.info().project.name === "short" ? test.step.skip : test.step;
+  const repeatedStep = isShort() ? test.step.skip : test.step;
 
   await test.step("create it from an example", async () => {
     await signIn(page, newToken("operator").secret);

@@ -1,8 +1,11 @@
 import { expect, type Page } from "@playwright/test";
 import axe from "axe-core";
 import { readFileSync } from "node:fs";
-import { cli, desktop, follow, newToken, phone, press, shows, test } from "./harness";
+import { cli, desktop, follow, isShort, newToken, phone, press, shows, test } from "./harness";
 import { forms, pages } from "./pages";
+
+/** The pages that the short suite examines in full. */
+const sample = ["/", "/machines", "/runs/compact-1", "/pools/web/edit"];
 
 /** Checks the page in the light theme on a desktop, and what differs in the dark theme on a phone. */
 async function checkAccessibility(page: Page) {
@@ -24,11 +27,12 @@ async function checkAccessibility(page: Page) {
 test("each page answers its question within two clicks of the overview", async ({ admin: page }) => {
   const manual = readFileSync(`${__dirname}/../../docs/console.md`, "utf8");
   newToken("viewer"); // For the list of events.
-  for (const { question, clicks, answer } of Object.values(pages)) {
+  for (const [path, { question, clicks, answer }] of Object.entries(pages)) {
     await test.step(question, async () => {
       expect(manual).toContain(question);
-      await page.goto("/");
-      for (const [i, name] of clicks.entries()) {
+      const direct = isShort() && !sample.includes(path);
+      await page.goto(direct ? path : "/");
+      for (const [i, name] of direct ? [] : clicks.entries()) {
         await page.locator(i === 0 ? "body" : "#tabs, #workflows").getByRole("link", { name, exact: true }).click();
       }
       await shows(page, answer);
@@ -46,8 +50,6 @@ async function checkPages(page: Page, paths: string[]) {
     await checkAccessibility(page);
   }
 }
-
-const sample = ["/", "/machines", "/runs/compact-1", "/pools/web/edit"];
 
 test("a page of each layout is accessible and fits a phone", { tag: "@chromium" }, async ({ admin: page, context }) => {
   await checkPages(page, sample);
