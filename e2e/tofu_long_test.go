@@ -37,7 +37,7 @@ func liveWith(t *testing.T, script string) {
 	f.run(2, planChanges, "5 to add")
 	f.run(0, applyChanges, "web-2.shop.internal")
 	f.run(0, planChanges)
-	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu or Terraform") {
+	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
 		t.Errorf("the pool does not say where it comes from:\n%s", pool)
 	}
 	f.importsEverything()

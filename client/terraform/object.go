@@ -137,8 +137,8 @@ func (r *object) apply(ctx context.Context, o *provisionrv1.Object) (generation 
 	req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}}
 	if o.GetPool() != nil {
 		module, _ := os.Getwd() // A provider runs in the root module. The origin is of use without it too.
-		// The plugin protocol does not tell which of the two programs calls.
-		req.Origins = map[string]*provisionrv1.Origin{spec.Name(o): origin.New("OpenTofu or Terraform", module)}
+		// The plugin protocol does not tell whether it is Terraform that calls.
+		req.Origins = map[string]*provisionrv1.Origin{spec.Name(o): origin.New("OpenTofu", module)}
 	}
 	applied, err := r.api.Manifests.Apply(ctx, req)
 	for _, change := range applied.GetChanges() {
