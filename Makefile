@@ -241,8 +241,8 @@ test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and
 	go test -count=1 -tags long -timeout 60m -run TestOpenAPI ./server/api
 
 .PHONY: test-s3
-test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed on the PATH)
-	go test -count=1 -tags long -run TestSeaweedFS ./server/backup
+test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed or micromamba on the PATH)
+	weed=$$(tools/conda-forge weed seaweedfs=4.18) && PATH=$${weed%/*}:$$PATH go test -count=1 -tags long -run TestSeaweedFS ./server/backup
 
 .PHONY: test-keycloak
 test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)

@@ -137,7 +137,8 @@ func (v *vpc) boot(disk image.Image, instance ec2test.Instance) *metadataService
 	output(v.t, "qemu-img", "create", "-f", "qcow2", "-F", disk.Format, "-b", disk.Path, overlay)
 	// cloud-init knows EC2 by a serial number and a UUID that are equal and begin with ec2 (its tools/ds-identify).
 	const uuid = "ec2e1916-9099-7caf-fd21-012345abcdef"
-	v.run("qemu-system-x86_64", "-nodefaults", "-display", "none", "-serial", "stdio", "-machine", "q35", "-accel", "kvm", "-accel", "tcg",
+	// It is always emulated: on some hosts /dev/kvm opens, and no kernel starts with it.
+	v.run("qemu-system-x86_64", "-nodefaults", "-display", "none", "-serial", "stdio", "-machine", "q35", "-accel", "tcg",
 		"-m", "1024", "-uuid", uuid, "-smbios", "type=1,manufacturer=Amazon EC2,serial="+uuid, "-device", "virtio-rng-pci",
 		"-kernel", disk.Kernel, "-append", disk.Append+" mitigations=off systemd.journald.forward_to_console=1",
 		"-drive", "if=none,id=root,cache=unsafe,file="+overlay, "-device", "nvme,drive=root,serial=root",

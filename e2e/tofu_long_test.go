@@ -18,11 +18,11 @@ type tofu struct {
 }
 
 func TestOpenTofu(t *testing.T)  { liveWith(t, "tools/tofu") }
-func TestTerraform(t *testing.T) { liveWith(t, "tools/terraform") }
+func TestTerraform(t *testing.T) { liveWith(t, "tools/conda-forge", "terraform", "terraform=1.15.5") }
 
 // liveWith takes the example through its life with the program that a script finds, against a server with simulated machines.
-func liveWith(t *testing.T, script string) {
-	find := exec.Command(filepath.Join(repo, script))
+func liveWith(t *testing.T, script string, args ...string) {
+	find := exec.Command(filepath.Join(repo, script), args...)
 	find.Stderr = t.Output()
 	program, err := find.Output()
 	if err != nil {
