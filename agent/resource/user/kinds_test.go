@@ -109,16 +109,17 @@ func TestSudoThatUnderstandsLess(t *testing.T) {
 		version, command string
 		ok               bool
 	}{
-		{"1.9.5p2", "/usr/bin/systemctl restart wg-quick@*", false},
-		{"1.9.5p2", "/bin/x [a]", true},
-		{"1.9.10", "/usr/bin/systemctl restart wg-quick@*", true},
-		{"0.2.5", "/usr/bin/systemctl restart wg-quick@*", false},
-		{"0.2.5", "/bin/x [a]", false},
-		{"0.2.5", "/bin/x ^a", false},
-		{"0.2.5", "/usr/bin/id -u !x]", true},
+		{"visudo version 1.9.5p2", "/usr/bin/systemctl restart wg-quick@*", false},
+		{"visudo version 1.9.5p2", "/bin/x [a]", true},
+		{"visudo version 1.9.10", "/usr/bin/systemctl restart wg-quick@*", true},
+		{"visudo version 0.2.5", "/usr/bin/systemctl restart wg-quick@*", false},
+		{"visudo version 0.2.5", "/bin/x [a]", false},
+		{"visudo version 0.2.5", "/bin/x ^a", false},
+		{"visudo version 0.2.5", "/usr/bin/id -u !x]", true},
+		{"visudo-rs 0.2.11", "/usr/bin/systemctl restart wg-quick@*", false},
 	} {
 		m := newMachine(t)
-		m.commands.Answer("visudo -V", "visudo version "+c.version+"\nvisudo grammar version 48\n")
+		m.commands.Answer("visudo -V", c.version+"\nvisudo grammar version 48\n")
 		err := m.resources(&agentv1.User{Name: "bob", Sudo: []string{c.command}})[0].Apply(t.Context())
 		if c.ok != (err == nil) || !c.ok && (!errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "list each command")) {
 			t.Errorf("%s, %s: %v", c.version, c.command, err)

@@ -103,7 +103,9 @@ func (a *account) checkSudoVersion(ctx context.Context) error {
 		return err
 	}
 	var major, minor, patch int
-	if n, _ := fmt.Sscanf(string(output), "visudo version %d.%d.%d", &major, &minor, &patch); n < 3 {
+	// Sudo-rs has printed its own name since 0.2.11.
+	version := strings.TrimPrefix(strings.TrimPrefix(string(output), "visudo version "), "visudo-rs ")
+	if n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); n < 3 {
 		return nil
 	}
 	refuse := func(command, name string) error {
