@@ -70,7 +70,8 @@ func TestScrub(t *testing.T) {
 	kept := []string{"/etc/ssh/sshd_config", "/usr/local/lib/provisionr/provisionr-agent", "/var/lib/cloud/scripts/per-boot/own"}
 	write(t, root, kept...)
 	write(t, root, "/etc/machine-id", "/etc/hostname", "/etc/ssh/ssh_host_rsa_key", "/var/lib/systemd/random-seed", "/var/lib/dhcp/a.leases",
-		"/etc/provisionr/bootstrap.json", "/var/lib/cloud/instances/i-1/user-data.txt", "/var/log/cloud-init.log")
+		"/etc/provisionr/bootstrap.json", "/var/lib/cloud/instances/i-1/user-data.txt", "/var/log/cloud-init.log",
+		"/var/lib/rsyslog/imjournal.state", "/var/lib/logrotate/logrotate.status")
 	if err := scrub(&host.Host{Root: root}); err != nil {
 		t.Fatal(err)
 	}

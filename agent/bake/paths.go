@@ -37,6 +37,8 @@ var identity = patterns{
 	"/var/lib/systemd/random-seed", "/var/lib/urandom/random-seed", "/var/lib/random-seed",
 	"/boot/loader/random-seed", "/boot/efi/loader/random-seed", "/efi/loader/random-seed",
 	"/var/lib/systemd/timers/*", "/var/lib/systemd/timesync/*", "/var/lib/chrony/*", "/var/log/journal/*", "/tmp/*", "/var/tmp/*",
+	// How far the logs have been read and rotated, which changes at any time.
+	"/var/lib/rsyslog/*", "/var/lib/logrotate/*",
 	// cloud-init's instance and network, and the state of the clouds' own agents.
 	"/var/lib/cloud/instance", "/var/lib/cloud/instances", "/var/lib/cloud/data", "/var/lib/cloud/sem", "/var/lib/cloud/seed/nocloud",
 	"/etc/netplan/50-cloud-init.yaml", "/etc/systemd/network/10-cloud-init-*.network", "/etc/network/interfaces.d/50-cloud-init*",
