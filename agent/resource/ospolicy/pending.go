@@ -23,6 +23,9 @@ const (
 	maxAnswer    = 64 << 10
 	askUnit      = "provisionr-ask-upgrades"
 	applyUnit    = "provisionr-upgrade"
+	// logPath holds the output of the last upgrade. Fedora's SELinux policy does not let D-Bus pass on the pipes of systemd-run --pipe.
+	logPath   = conffile.StateDir + "/upgrade.log"
+	logScript = `exec "$@" >"$0" 2>&1`
 	// askEvery and askAnyway are the minimum and maximum time between queries. Upgrade rules may depend on the day.
 	askEvery  = time.Hour
 	askAnyway = 24 * time.Hour
@@ -154,11 +157,12 @@ func (p *pending) Interrupts(context.Context) (string, error) { return p.describ
 // Apply implements converge.Resource. Skipped and failed upgrades wait for the next query, so that they do not keep taking turns.
 func (p *pending) Apply(ctx context.Context) error {
 	// A separate unit lets the upgrade finish even if the agent stops.
-	args := []string{"--quiet", "--collect", "--wait", "--pipe", "--unit=" + applyUnit, "--setenv=LC_ALL=C.UTF-8"}
+	args := []string{"--quiet", "--collect", "--wait", "--unit=" + applyUnit, "--setenv=LC_ALL=C.UTF-8", "sh", "-c", logScript, logPath}
 	r, err := p.host.Commands.Run(ctx, host.Command{Path: "systemd-run", Args: append(args, p.install...), Timeout: upgradeTimeout})
 	if err != nil {
 		return err
 	}
+	r.Stdout, _ = p.host.ReadFile(logPath) // If the unit did not start, standard error says why, and takes precedence.
 	said := command.Tail(r)
 	if r.Exit != 0 && (strings.Contains(said, "Lock") || strings.Contains(said, applyUnit)) {
 		return errs.New(errs.Unavailable, "cannot upgrade packages yet: %s", said)

@@ -93,8 +93,15 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 	} {
 		t.Run(test.distribution, func(t *testing.T) {
 			h, commands, r := upgrading(t, test.distribution)
-			result := host.Result{Exit: 1, Stdout: []byte("Lock could not be acquired")}
-			commands.On("systemd-run", func(hosttest.Call) (host.Result, error) { return result, nil })
+			said := "Lock could not be acquired"
+			commands.On("systemd-run", func(c hosttest.Call) (host.Result, error) {
+				const log = "var/lib/provisionr-agent/upgrade.log"
+				if strings.Contains(c.Line, "--pipe") || !strings.Contains(c.Line, log) {
+					t.Errorf("ran %q, want the output in %s", c.Line, log)
+				}
+				write(t, &h, log, said)
+				return host.Result{Exit: 1}, nil
+			})
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("before an answer: %v, %v", d, err)
 			}
@@ -110,7 +117,7 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 			if d, _ := r.Check(t.Context()); d.Empty() {
 				t.Error("forgotten while another installs")
 			}
-			result.Stdout = []byte("Package a has conffile prompt and needs to be upgraded manually")
+			said = "Package a has conffile prompt and needs to be upgraded manually"
 			if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "needs to be upgraded manually") {
 				t.Errorf("what a person has to do: %v", err)
 			}
