@@ -62,7 +62,11 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 func revert(ctx context.Context, h *host.Host, u converge.Undo) error {
 	var failed []error
 	for _, f := range u.Files {
-		if err := restore(h, f); err != nil {
+		err := restore(h, f)
+		if err == nil && !f.Absent {
+			err = h.Label(f.Path)
+		}
+		if err != nil {
 			failed = append(failed, fmt.Errorf("cannot restore %s: %w", f.Path, err))
 		}
 	}

@@ -81,3 +81,14 @@ func TestListenBeforeTheAddressIsUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	must(t, Greet(ctx, "192.0.2.1", 0, machineID, cancel))
 }
+
+func TestRestoredFilesAreLabelledBeforeTheyAreUsed(t *testing.T) {
+	h, commands, _ := hosttest.New(t)
+	hosttest.EnableSELinux(t, h, commands)
+	commands.Answer("reload", "")
+	files := []converge.SavedFile{{Path: "/new", Absent: true}, {Path: "/old", UID: os.Getuid(), GID: os.Getgid()}}
+	must(t, revert(t.Context(), &h, converge.Undo{Files: files, Commands: [][]string{{"reload"}}}))
+	if got := strings.Join(commands.Lines(), "; "); got != "restorecon /old; reload" {
+		t.Errorf("ran %q", got)
+	}
+}

@@ -11,5 +11,10 @@ func UnitForPath(path, ending string) string {
 	return unit.UnitNamePathEscape(path) + "." + ending
 }
 
+// PathForUnit is the inverse of UnitForPath.
+func PathForUnit(name, ending string) string {
+	return unit.UnitNamePathUnescape(strings.TrimSuffix(name, "."+ending))
+}
+
 // IsTemplate reports whether a unit is a template, such as worker@.service. Only its instances can run.
 func IsTemplate(name string) bool { return strings.Contains(name, "@.") }

@@ -64,7 +64,7 @@ func (m mirror) overlay(dir string, info fs.FileInfo) error {
 		return err
 	}
 	defer lower.Close()
-	upper, err := newDirLike(info)
+	upper, err := newDirLike(dir, info)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (m mirror) addEntries(dir string, info fs.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	empty, err := newDirLike(info)
+	empty, err := newDirLike(dir, info)
 	if err != nil {
 		return err
 	}
@@ -132,12 +132,13 @@ func (m mirror) bindReadOnly(name string) error {
 	return mount("", m.root+name, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|locked, "")
 }
 
-// newDirLike makes an empty directory in memory with the owner and mode of another.
-func newDirLike(other fs.FileInfo) (string, error) {
+// newDirLike makes an empty directory in memory with the owner, mode and label of another.
+func newDirLike(name string, other fs.FileInfo) (string, error) {
 	dir, err := os.MkdirTemp(stage, "")
 	if err != nil {
 		return "", err
 	}
+	copyLabel(name, dir)
 	// An owner from outside the user namespace cannot be given.
 	if err := resemble(dir, other); !errors.Is(err, unix.EINVAL) {
 		return dir, err

@@ -93,6 +93,16 @@ func emptyLargeLogs() {
 	})
 }
 
+// copyLabel gives a file the SELinux label of another, without which confined programs could not use it. That fails where there are no
+// labels, and otherwise shows when such a program is refused.
+func copyLabel(from, to string) {
+	const attribute = "security.selinux"
+	label := make([]byte, unix.PathMax)
+	if n, err := unix.Getxattr(from, attribute, label); err == nil {
+		_ = unix.Setxattr(to, attribute, label[:n], 0)
+	}
+}
+
 // resemble gives a file the owner and mode of another.
 func resemble(name string, other fs.FileInfo) error {
 	st := other.Sys().(*syscall.Stat_t)

@@ -217,3 +217,14 @@ func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
 	m.want(c, "", "xxx")
 	m.want(c, "", "xxx")
 }
+
+func TestTheLogIsLabelledForConfinedPrograms(t *testing.T) {
+	m, commands := newMachine(t), &hosttest.Commands{}
+	m.Commands = commands
+	hosttest.EnableSELinux(t, m.Host, commands)
+	commands.Fail("sh", 1, "")
+	m.want(&agentv1.Command{Run: "nft", Creates: "/made"}, "exit 1", "")
+	if got := commands.Lines(); !slices.Contains(got, "chcon -t initrc_tmp_t /var/lib/provisionr-agent/commands/one.log") {
+		t.Errorf("ran %q", got)
+	}
+}

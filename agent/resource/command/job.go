@@ -136,6 +136,10 @@ func (c *command) run(ctx context.Context, j *job) error {
 	if err := conffile.Apply(c.host, &log); err != nil {
 		return err
 	}
+	// The confined programs that a script starts may not write to the agent's other files.
+	if err := c.host.LabelAs("initrc_tmp_t", log.Path); err != nil {
+		return err
+	}
 	argv, input := j.shell(j.script)
 	logged := []string{"-c", `exec "$@" >>"$0" 2>&1`, filepath.Join(c.host.Root, log.Path)}
 	scoped := []string{"systemd-run", "--scope", "--quiet", "--collect", "--unit=" + scope, "--property=TimeoutStopSec=5", "--"}

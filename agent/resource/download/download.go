@@ -279,7 +279,7 @@ func (d *download) put(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot make %s: %w", d.want.Path, err)
 	}
-	if err := conffile.Label(d.host, "-R", d.want.Path); err != nil {
+	if err := d.host.Label("-R", d.want.Path); err != nil {
 		return err
 	}
 	return d.writeNote(entries)

@@ -211,9 +211,9 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	switch {
 	case !p.mounted && f.want.Partition:
 		// A kept disk may have grown between two machines. The mount unit grows the file system.
-		return errors.Join(growPartition(ctx, f.host, p.device), units.Start(ctx, f.unit))
+		return errors.Join(growPartition(ctx, f.host, p.device), f.mount(ctx))
 	case !p.mounted:
-		err = units.Start(ctx, f.unit)
+		err = f.mount(ctx)
 	case differs:
 		// The options differ. Reloading a mount unit remounts it in place.
 		err = units.ReloadOrRestart(ctx, f.unit)

@@ -52,7 +52,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 func (l *unlisted) Apply(ctx context.Context) error {
 	units, err := l.find()
 	for _, unit := range units {
-		if e := systemdunit.Remove(ctx, l.host, unit); e != nil {
+		if e := unmount(ctx, l.host, unit); e != nil {
 			err = errors.Join(err, errs.New(errs.Unavailable, "cannot unmount %s: %w", unit, e).
 				WithHint("run fuser -vm on the machine to see what uses it; the data on the disk is kept"))
 		}

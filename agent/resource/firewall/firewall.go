@@ -47,9 +47,9 @@ RemainAfterExit=yes
 WantedBy=sysinit.target
 `
 
-// labelRules is for systems with SELinux, where an nft that systemd starts is confined, and may read only this type below /var/lib
-// (fedora-selinux/selinux-policy, iptables.te). Each rewrite of the file loses the label.
-const labelRules = "ExecStartPre=-/bin/sh -c '[ ! -e /sys/fs/selinux/enforce ] || chcon -t iptables_var_lib_t " + rulesPath + "'\n"
+// labelRules is for systems with SELinux, where an nft that systemd starts is confined, and may read only a few types (each
+// policy's iptables.te). Each rewrite of the file loses the label.
+const labelRules = "ExecStartPre=-/bin/sh -c '[ ! -e /sys/fs/selinux/enforce ] || chcon -t %s " + rulesPath + "'\n"
 
 // New returns the resource for the firewall.
 func New(s *desired.State, h *host.Host) []converge.Resource {
@@ -118,7 +118,9 @@ func (f *firewall) render() error {
 	f.rules, f.exits = rules, e
 	label := ""
 	if distro.UsesDnf(f.state.Machine.GetOs().GetDistribution()) {
-		label = labelRules
+		label = fmt.Sprintf(labelRules, "iptables_var_lib_t")
+	} else if f.host.HasSELinux() || f.state.Pool.GetOsPolicy().GetSelinux() != "" {
+		label = fmt.Sprintf(labelRules, "etc_t")
 	}
 	f.files = []conffile.File{
 		{Path: rulesPath, Content: []byte(text), Mode: 0o600, Absent: !f.enabled},

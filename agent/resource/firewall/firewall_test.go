@@ -152,6 +152,17 @@ func TestMembersAreNoNewPolicy(t *testing.T) {
 	}
 }
 
+func TestTheBootCanReadTheRulesUnderDebiansSELinux(t *testing.T) {
+	h, c, _ := hosttest.New(t)
+	hosttest.EnableSELinux(t, h, c)
+	k := &fake{}
+	c.On("nft", k.nft)
+	settle(t, newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...)), "missing in the kernel")
+	if text, err := h.ReadFile(unitPath); !strings.Contains(string(text), "chcon -t etc_t "+rulesPath) {
+		t.Errorf("the unit is %s: %v", text, err)
+	}
+}
+
 func TestUndo(t *testing.T) {
 	h, c, _ := hosttest.New(t)
 	k := &fake{}
@@ -163,7 +174,8 @@ func TestUndo(t *testing.T) {
 	}
 	settle(t, f, "missing in the kernel")
 	undo, err = f.Undo(t.Context())
-	if err != nil || undo.Files[0].Absent || string(undo.Files[0].Content) != f.rules.text(true) || strings.Join(undo.Commands[0], " ") != "nft -f "+rulesPath {
+	if err != nil || undo.Files[0].Absent || string(undo.Files[0].Content) != f.rules.text(true) ||
+		strings.Join(undo.Commands[0], " ") != "sh -c cat "+rulesPath+" | nft -f -" {
 		t.Errorf("undo of a later policy: %+v, %v", undo, err)
 	}
 }

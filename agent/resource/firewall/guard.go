@@ -74,7 +74,8 @@ func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
 	if u.Files[0].Absent {
 		u.Commands = [][]string{{"nft", "add", "table", "inet", table}, {"nft", "delete", "table", "inet", table}}
 	} else {
-		u.Commands = [][]string{{"nft", "-f", rulesPath}}
+		// Under SELinux, nft itself may not read the restored file.
+		u.Commands = [][]string{{"sh", "-c", "cat " + rulesPath + " | nft -f -"}}
 	}
 	// A reload drops firewalld's runtime rules, so it is not done without need.
 	changes, err := f.policies().Check()

@@ -55,6 +55,9 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	all := []converge.Resource{newCertificates(s, h)}
 	if sshport.Moving(s, h) {
 		config.after = append(config.after, sshport.Listening)
+		if h.HasSELinux() {
+			all = append(all, &portLabel{host: h, number: sshport.Wanted(s)})
+		}
 		all = append(all, newListening(s, h))
 	}
 	return append(all, config, &settings{config})
@@ -219,7 +222,7 @@ func (c *config) Check(ctx context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. A setting that sshd rejects is omitted. A configuration that it rejects is reverted at once.
 func (c *config) Apply(ctx context.Context) error {
-	if err := c.host.MkdirAll(runDir, 0o755); err != nil {
+	if err := errors.Join(c.host.MkdirAll(runDir, 0o755), c.host.Label(runDir)); err != nil {
 		return errs.New(errs.Internal, "cannot make %s: %w", runDir, err)
 	}
 	err := c.apply(ctx)

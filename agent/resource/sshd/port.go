@@ -14,20 +14,13 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/port"
 )
 
-const (
-	// selinuxPath exists if the kernel has SELinux enabled.
-	selinuxPath  = "/sys/fs/selinux/enforce"
-	labelTimeout = 30 * time.Second
-	// maxBanner is the longest first line of a server (RFC 4253 section 4.2).
-	maxBanner = 255
-)
+// maxBanner is the longest first line of a server (RFC 4253 section 4.2).
+const maxBanner = 255
 
 // listening makes sshd listen on the wanted port beside its current one. See package sshport for the steps around it.
 type listening struct {
@@ -40,7 +33,7 @@ type listening struct {
 func newListening(s *desired.State, h *host.Host) *listening {
 	c := newConfig(s, h)
 	c.ports, c.note = sshport.Both(s, h), sshport.Note(sshport.Current(h))
-	c.after = append(c.after, sshport.Opening)
+	c.after = append(c.after, sshport.Opening, labelName)
 	return &listening{config: c, state: s, greets: awaitBanner}
 }
 
@@ -58,9 +51,6 @@ func (l *listening) Check(ctx context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource. It tries the new port itself, because sshFrom may keep out all who could confirm it.
 func (l *listening) Apply(ctx context.Context) error {
 	wanted := sshport.Wanted(l.state)
-	if err := label(ctx, l.host, wanted); err != nil {
-		return err
-	}
 	if err := l.config.Apply(ctx); err != nil {
 		return err
 	}
@@ -97,21 +87,6 @@ func awaitBanner(ctx context.Context, address string) error {
 		return errs.New(errs.Conflict, "something else does")
 	}
 	return nil
-}
-
-// label lets sshd bind a port under SELinux (semanage-port(8)). A port that has a label already needs --modify.
-func label(ctx context.Context, h *host.Host, number uint16) (err error) {
-	if number == port.SSH || !conffile.Exists(h, selinuxPath) {
-		return nil
-	}
-	for _, verb := range []string{"--add", "--modify"} {
-		args := []string{"port", verb, "--type", "ssh_port_t", "--proto", "tcp", strconv.Itoa(int(number))}
-		if _, err = command.Run(ctx, h, host.Command{Path: "semanage", Args: args, Timeout: labelTimeout}); err == nil {
-			return nil
-		}
-	}
-	return errs.New(errs.Unavailable, "cannot let sshd use port %d under SELinux: %w", number, err).
-		WithHint("list policycoreutils-python-utils under packages")
 }
 
 // socketFiles returns the drop-ins that put sshd's socket on the ports. Only Ubuntu derives the socket from sshd's configuration, and

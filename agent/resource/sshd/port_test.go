@@ -3,11 +3,13 @@ package sshd
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -51,9 +53,20 @@ func TestSshdStaysIfTheNewPortIsSilent(t *testing.T) {
 func TestTheNewPortIsLabelledForSELinux(t *testing.T) {
 	const add = "semanage port --add --type ssh_port_t --proto tcp 2222"
 	m := newMachine(t)
-	m.write(selinuxPath, "1")
+	hosttest.EnableSELinux(t, m.host, m.commands)
 	m.commands.Answer(add, "")
-	if err := label(t.Context(), &m.host, 2222); err != nil || strings.Join(m.commands.Lines(), ";") != add {
+	all := New(m.state(&agentv1.Ssh{Port: 2222}, nil), &m.host)
+	label, both := all[1], all[2].(*listening)
+	if _, guarded := label.(converge.Guarded); guarded || !slices.Contains(both.After(), label.Name()) {
+		t.Errorf("%s is not a step before the guarded change", label.Name())
+	}
+	if err := label.Apply(t.Context()); err != nil || strings.Join(m.commands.Lines(), ";") != add {
 		t.Errorf("got %v and %q, want %q", err, m.commands.Lines(), add)
+	}
+	if d, err := label.Check(t.Context()); err != nil || !d.Empty() {
+		t.Errorf("afterwards: %v, %v", d, err)
+	}
+	if err := both.config.Apply(t.Context()); err != nil || !slices.Contains(m.commands.Lines(), "restorecon "+runDir) {
+		t.Errorf("got %v and %q, want a label for %s", err, m.commands.Lines(), runDir)
 	}
 }

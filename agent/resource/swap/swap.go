@@ -228,9 +228,13 @@ func (s *swap) remake(ctx context.Context) error {
 	if err := dir.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	tempPath := strings.TrimSuffix(s.path, base) + temp
 	err = allocate(ctx, dir, temp, s.size)
 	if err == nil {
-		_, err = command.Run(ctx, s.host, host.Command{Path: "mkswap", Args: []string{strings.TrimSuffix(s.path, base) + temp}, Timeout: time.Minute})
+		err = s.host.LabelAs("swapfile_t", tempPath) // A confined mkswap may open no other file.
+	}
+	if err == nil {
+		_, err = command.Run(ctx, s.host, host.Command{Path: "mkswap", Args: []string{tempPath}, Timeout: time.Minute})
 	}
 	if err == nil {
 		err = dir.Rename(temp, base)

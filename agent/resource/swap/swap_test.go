@@ -253,3 +253,12 @@ func TestSharedKernelAndNothingSaid(t *testing.T) {
 		t.Errorf("%d resources", len(list))
 	}
 }
+
+func TestTheFileIsLabelledBeforeMkswapOpensIt(t *testing.T) {
+	m := newMachine(t, "swapfile.swap")
+	hosttest.EnableSELinux(t, m.host, m.commands)
+	err := m.resource(&agentv1.Swap{SizeMib: 1}).Apply(t.Context())
+	if got := strings.Join(m.commands.Lines(), "; "); err != nil || !strings.Contains(got, "swapfile_t /.swapfile.provisionr; mkswap") {
+		t.Errorf("ran %q: %v", got, err)
+	}
+}

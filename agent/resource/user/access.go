@@ -201,7 +201,7 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 	if err := host.WriteFile(ssh, "authorized_keys", f.Content, host.Attributes{Mode: f.Mode, Owner: f.Owner}); err != nil {
 		return err
 	}
-	return conffile.Label(a.host, u.Home+"/.ssh", f.Path)
+	return a.host.Label(u.Home+"/.ssh", f.Path)
 }
 
 // OnlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.

@@ -24,3 +24,11 @@ func Write(t testing.TB, h host.Host, name, content string) {
 		t.Fatal(err)
 	}
 }
+
+// EnableSELinux gives a host SELinux, and lets the programs that label files succeed.
+func EnableSELinux(t testing.TB, h host.Host, c *Commands) {
+	t.Helper()
+	Write(t, h, "/sys/fs/selinux/enforce", "1")
+	c.Answer("restorecon", "")
+	c.Answer("chcon", "")
+}

@@ -72,7 +72,7 @@ func (w *walk) step(element string, create bool) error {
 	info, err := w.cur.Lstat(element)
 	if errors.Is(err, fs.ErrNotExist) && create {
 		if err = mkdir(w.cur, element, w.owner); err == nil {
-			err = Label(w.host, "/"+path.Join(append(slices.Clone(w.done), element)...))
+			err = label(w.host, "/"+path.Join(append(slices.Clone(w.done), element)...))
 		}
 		if err == nil {
 			info, err = w.cur.Lstat(element)

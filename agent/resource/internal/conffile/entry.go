@@ -80,7 +80,7 @@ func ApplyDir(h *host.Host, f *File) error {
 	if err := errors.Join(made.Chown(".", own.UID, own.GID), made.Chmod(".", f.dirMode())); err != nil {
 		return fmt.Errorf("cannot change directory %s: %w", f.Path, err)
 	}
-	return Label(h, f.Path)
+	return label(h, f.Path)
 }
 
 // CheckLink returns how a path differs from a symbolic link to target, or "". A nil owner matches any. A directory is an error.
@@ -130,7 +130,7 @@ func ApplyLink(h *host.Host, name, target string, owner *host.Owner) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("cannot make link %s: %w", name, err), dir.Remove(temp))
 	}
-	return Label(h, name)
+	return label(h, name)
 }
 
 // CheckAbsent describes what is at a path that should not exist, or returns "". A non-empty directory is an error.

@@ -168,7 +168,7 @@ func Apply(h *host.Host, f *File) error {
 	if err := host.WriteFile(dir, base, f.Content, host.Attributes{Mode: f.mode(), Owner: &own}); err != nil {
 		return err
 	}
-	return Label(h, f.Path)
+	return label(h, f.Path)
 }
 
 // Remove deletes a file. A missing file is not an error.

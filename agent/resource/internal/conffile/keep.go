@@ -248,7 +248,10 @@ func move(h *host.Host, kept, name string) error {
 		}
 		return ApplyLink(h, name, target, nil)
 	}
-	return copyFile(from, base, info, to, place)
+	if err := copyFile(from, base, info, to, place); err != nil {
+		return err
+	}
+	return label(h, name)
 }
 
 func rename(from *os.Root, base string, to *os.Root, place string) error {

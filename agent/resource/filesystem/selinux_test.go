@@ -1,0 +1,34 @@
+package filesystem
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestSELinuxLabels(t *testing.T) {
+	for _, c := range []struct {
+		has, option        string
+		partition, relabel bool
+	}{
+		{"unlabeled_t", "rw", false, true},
+		{"unlabeled_t", "rw", true, true},
+		{"unlabeled_t", "ro", false, false},
+		{"postgresql_db_t", "rw", false, false},
+	} {
+		m := newMachine(t)
+		m.disk("vdb", "", 8)
+		hosttest.EnableSELinux(t, m.host, m.commands)
+		m.commands.Answer("stat", "system_u:object_r:"+c.has+":s0\n")
+		err := m.resource(&agentv1.Filesystem{Disk: 1, Partition: c.partition, Options: []string{c.option}}).Apply(t.Context())
+		ran := func(line string) bool { return slices.Contains(m.commands.Lines(), line) }
+		if err != nil || !ran("chcon -t mnt_t /data") || ran("restorecon -i /data/lost+found /data") != c.relabel {
+			t.Errorf("%+v: mounting ran %q: %v", c, m.commands.Lines(), err)
+		}
+		if err := (&unlisted{host: &m.host}).Apply(t.Context()); err != nil || !ran("restorecon -i /data") {
+			t.Errorf("%+v: unmounting ran %q: %v", c, m.commands.Lines(), err)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package sshd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/port"
+)
+
+const (
+	labelName    = "sshd/selinux"
+	labelTimeout = 5 * time.Minute
+)
+
+// portLabel lets sshd bind its next port under SELinux (semanage-port(8)). It is a step of its own, because semanage writes the whole
+// policy again, which can take longer than a guarded change may.
+type portLabel struct {
+	host   *host.Host
+	number uint16
+	done   atomic.Bool
+}
+
+// Name implements converge.Resource.
+func (l *portLabel) Name() string { return labelName }
+
+// After implements converge.Ordered: a package provides semanage.
+func (l *portLabel) After() []string { return []string{"package"} }
+
+// Check implements converge.Resource.
+func (l *portLabel) Check(context.Context) (converge.Diff, error) {
+	if l.number == port.SSH || l.done.Load() {
+		return converge.Diff{}, nil
+	}
+	return converge.Diff{Text: fmt.Sprintf("+ssh_port_t for port %d", l.number)}, nil
+}
+
+// Apply implements converge.Resource. A port that has a label already needs --modify.
+func (l *portLabel) Apply(ctx context.Context) (err error) {
+	for _, verb := range []string{"--add", "--modify"} {
+		args := []string{"port", verb, "--type", "ssh_port_t", "--proto", "tcp", strconv.Itoa(int(l.number))}
+		if _, err = command.Run(ctx, l.host, host.Command{Path: "semanage", Args: args, Timeout: labelTimeout}); err == nil {
+			l.done.Store(true)
+			return nil
+		}
+	}
+	return errs.New(errs.Unavailable, "cannot let sshd use port %d under SELinux: %w", l.number, err).
+		WithHint("list policycoreutils-python-utils under packages")
+}
