@@ -86,7 +86,7 @@ func TestLookalikes(t *testing.T) {
 		}},
 	} {
 		t.Run(system.name, func(t *testing.T) {
-			disk := lookalikeDisk(t, system.name)
+			disk := lookalikeDisk(t, "debian", system.name)
 			v := enterVPC(t)
 			d := startDev(t, "--no-local", "--network-host", "cloud="+vpcRouter)
 			d.pv("apply", "-f", d.manifest(strings.ReplaceAll(lookalikePool, "API", v.api)), "--yes", "--no-wait")

@@ -37,15 +37,15 @@ const (
 	hostCache            = "/var/cache/provisionr"
 )
 
-// lookalikeDisk returns the image that a script of testdata/lookalikes makes. All but debian build on that one.
-func lookalikeDisk(t *testing.T, name string) image.Image {
+// lookalikeDisk returns the image that a script of testdata/lookalikes makes on top of another.
+func lookalikeDisk(t *testing.T, base, name string) image.Image {
 	builder := image.Builder{Dir: filepath.Join(hostCache, "qemu"), Archive: archive.Open(archive.Config{})}
 	disk, err := builder.Ensure(t.Context(), rootfs.Default())
 	if err != nil {
 		t.Fatal(err)
 	}
 	scripts := filepath.Join(repo, "e2e", "testdata", "lookalikes")
-	for _, script := range slices.Compact([]string{"debian", name}) {
+	for _, script := range slices.Compact([]string{base, name}) {
 		out := output(t, filepath.Join(scripts, "derive"), disk.Path, filepath.Join(scripts, script), filepath.Join(hostCache, "lookalikes"))
 		disk.Path, disk.Format = out[strings.LastIndexByte(out, '\n')+1:], "raw"
 	}
@@ -125,7 +125,7 @@ func (v *vpc) run(name string, args ...string) {
 	})
 }
 
-// boot starts the instance, with its journal on the console.
+// boot starts the instance, with its journal on the console. It is emulated, because some hosts have a /dev/kvm that runs no kernel.
 func (v *vpc) boot(disk image.Image, instance ec2test.Instance) *metadataService {
 	service := newMetadataService(instance)
 	v.serve(vpcMetadata+":80", service)
