@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
 // write creates files whose content is their name.
@@ -84,5 +85,14 @@ func TestScrub(t *testing.T) {
 	})
 	if err != nil || !slices.Equal(left, kept) {
 		t.Errorf("left are %v, %v; want %v", left, err, kept)
+	}
+}
+
+func TestScrubLabelsTheHostname(t *testing.T) {
+	h, commands, _ := hosttest.New(t)
+	hosttest.EnableSELinux(t, h, commands)
+	write(t, h.Root, "/etc/machine-id", "/var/log/messages")
+	if err := scrub(&h); err != nil || strings.Join(commands.Lines(), "; ") != "restorecon /etc/hostname" {
+		t.Errorf("ran %q: %v", commands.Lines(), err)
 	}
 }

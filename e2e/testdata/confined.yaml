@@ -1,4 +1,4 @@
-# A virtual machine with every kind of thing that a security module may object to. BIND is confined by both, and has its zone on a data disk.
+# A virtual machine with much that a security module may object to. BIND is confined by both, and has its zone on a data disk.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: vms}
