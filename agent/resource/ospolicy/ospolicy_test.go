@@ -178,6 +178,12 @@ func TestRebootRequired(t *testing.T) {
 		{"the kernel of RHEL's next minor version", map[string]string{
 			"proc/sys/kernel/osrelease": "5.14.0-427.13.1.el9_4.x86_64\n", "lib/modules/5.14.0-503.11.1.el9_5.x86_64/modules.builtin": "",
 		}, "kernel 5.14.0-503.11.1.el9_5.x86_64 is installed, 5.14.0-427.13.1.el9_4.x86_64 is running"},
+		{"a kernel for larger pages", map[string]string{
+			"proc/sys/kernel/osrelease": "6.12.43+deb13-arm64\n", "lib/modules/6.12.43+deb13-arm64-16k/modules.builtin": "",
+		}, ""},
+		{"a kernel for smaller pages", map[string]string{
+			"proc/sys/kernel/osrelease": "5.14.0-427.el9.aarch64+64k\n", "lib/modules/5.14.0-503.el9.aarch64/modules.builtin": "",
+		}, ""},
 		{"the newest one runs", map[string]string{"proc/sys/kernel/osrelease": "6.10.0-1-cloud-amd64\n", "lib/modules/6.1.0-18-cloud-amd64/modules.builtin": ""}, ""},
 		{"what a removed kernel leaves", map[string]string{"proc/sys/kernel/osrelease": "6.1.0-18-amd64\n", "lib/modules/6.1.0-19-amd64/modules.dep": ""}, ""},
 		{"AppArmor", map[string]string{"etc/default/grub.d/90-provisionr-apparmor.cfg": "apparmor=1", "sys/module/apparmor/parameters/enabled": "N"}, "AppArmor will be enabled"},

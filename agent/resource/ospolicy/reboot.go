@@ -91,11 +91,15 @@ func newestKernel(h *host.Host, running string, booted time.Time) string {
 // elRelease matches the part of a RHEL kernel's release that changes with the minor version, such as el9_4.
 var elRelease = regexp.MustCompile(`^el\d`)
 
-// flavour returns the non-numeric part of a kernel release, such as cloud-amd64.
+// pageSize matches the part that marks a kernel for arm64 with larger pages, such as 64k.
+var pageSize = regexp.MustCompile(`^\d+k$`)
+
+// flavour returns the part of a kernel release that is not its version, such as cloud-amd64 or arm64-16k.
 func flavour(release string) string {
 	parts := strings.FieldsFunc(release, func(r rune) bool { return r == '-' || r == '.' || r == '+' })
 	return strings.Join(slices.DeleteFunc(parts, func(p string) bool {
-		return p[0] >= '0' && p[0] <= '9' || strings.HasPrefix(p, "deb") || strings.HasPrefix(p, "fc") || elRelease.MatchString(p)
+		number := p[0] >= '0' && p[0] <= '9' && !pageSize.MatchString(p)
+		return number || strings.HasPrefix(p, "deb") || strings.HasPrefix(p, "fc") || elRelease.MatchString(p)
 	}), "-")
 }
 
