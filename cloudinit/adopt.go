@@ -3,6 +3,8 @@ package cloudinit
 import (
 	_ "embed"
 	"encoding/json"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -28,6 +30,7 @@ func Adopt(s Seed) ([]byte, error) {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\n# Has this machine join cluster " + s.ClusterID + " as " + s.FQDN + ".\n")
 	b.WriteString("machine_id='" + s.MachineID + "'\nfqdn='" + s.FQDN + "'\n")
+	b.WriteString("architectures='" + strings.Join(slices.Sorted(maps.Keys(s.AgentSHA256)), " ") + "'\n")
 	b.WriteString(adoptScript)
 	b.WriteString("files() {\n")
 	for _, f := range files {

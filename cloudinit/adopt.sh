@@ -12,6 +12,10 @@ check() {
 	[ -n "$root" ] || [ "$(id -u)" = 0 ] || fail "not root: end the line with | sudo sh"
 	[ -d "$root/run/systemd/system" ] || fail "systemd does not run on this machine"
 	command -v curl >/dev/null || command -v wget >/dev/null || fail "neither curl nor wget is installed"
+	case "$(uname -m) $architectures" in
+	x86_64*amd64* | aarch64*arm64*) ;;
+	*) fail "the servers have no agent for $(uname -m), only for $architectures: see docs/install.md" ;;
+	esac
 	[ -e "$root/etc/provisionr/bootstrap.json" ] || return 0
 	grep -q "\"machine_id\":\"$machine_id\"" "$root/etc/provisionr/bootstrap.json" ||
 		fail "this machine was adopted as another: first run systemctl disable --now provisionr-agent provisionr-bootstrap; rm -rf /etc/provisionr /var/lib/provisionr-agent /usr/local/lib/provisionr"

@@ -108,3 +108,23 @@ func TestAdoptInstallsTheAgent(t *testing.T) {
 		t.Errorf("adopted without systemd: %v\n%s", err, out)
 	}
 }
+
+func TestAdoptRefusesAnArchitectureWithoutAgent(t *testing.T) {
+	s := seed()
+	s.APIEndpoints = []string{newBootServer(t, func(http.ResponseWriter, int) {}).endpoint()}
+	delete(s.AgentSHA256, "arm64")
+	script, err := cloudinit.Adopt(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	root := adoptable(t)
+	if err := os.WriteFile(root+"/bin/uname", []byte("#!/bin/sh\necho aarch64\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := adopt(t, root, script); err == nil || !strings.Contains(out, "no agent for aarch64, only for amd64") {
+		t.Errorf("%v\n%s", err, out)
+	}
+	if _, err := os.Stat(root + "/etc/provisionr"); err == nil {
+		t.Error("it wrote files")
+	}
+}

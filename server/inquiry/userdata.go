@@ -32,6 +32,10 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 		q.fail(errs.Invalid, "%s", state.Sentence(stranded))
 		return
 	}
+	// Adopted machines, and those on a server's host, need not have the default architecture.
+	if arch := provider.Architecture(q.pool.GetSpec().GetHardware()); seed.GetAgentSha256()[arch] == "" && !c.Adopted && !c.HostBound {
+		q.warn("new machines cannot join, because the servers have no agent for %[1]s: install a release that includes linux/%[1]s", arch)
+	}
 	if c.Adopted || c.UserDataLimit == 0 {
 		return
 	}
