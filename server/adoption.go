@@ -5,6 +5,8 @@ import (
 	"net"
 	"strconv"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -30,28 +32,28 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
+	// A slot may have waited for months. The agents, authorities and servers of its launch request may all be gone.
+	request := proto.CloneOf(m.GetStatus().GetLaunch())
+	if request == nil {
+		return api.Adoption{}, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetSpec().GetSlot())
+	}
+	if request.Seed, err = s.seed(snapshot, snapshot.Network(m.GetSpec().GetNetwork())); err != nil {
+		return api.Adoption{}, err
+	}
 	host := cmp.Or(snapshot.Member(s.config.Name).GetNetworkHosts()[m.GetSpec().GetNetwork()], s.config.Advertise)
 	url := "https://" + net.JoinHostPort(host, strconv.Itoa(int(s.config.Ports.API))) + boot.AdoptPath + id
-	return api.Adoption{URL: url, Pin: pki.SPKIPin(certificate.Leaf), Token: token, BeaconToken: beacon}, nil
+	return api.Adoption{URL: url, Pin: pki.SPKIPin(certificate.Leaf), Token: token, Seed: boot.Seed(request, token, beacon)}, nil
 }
 
-// adoptScript renders the script from the committed launch request.
+// adoptScript renders the script that joins a static machine.
 func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	p := s.store.Read().Provider(m.GetSpec().GetProvider())
 	if spec.ProviderKind(p) != "static" {
 		return nil, errs.New(errs.Unsupported, "machine %s cannot be adopted: its provider is not static", m.GetSpec().GetSlot())
 	}
-	request := m.GetStatus().GetLaunch()
-	if request == nil {
-		return nil, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetSpec().GetSlot())
-	}
-	join, err := s.ca.MachineToken(request.GetMachineId(), request.GetAttempt())
+	adoption, err := s.adoption(s.store.Read(), m)
 	if err != nil {
 		return nil, err
 	}
-	beacon, err := s.ca.BeaconToken(request.GetMachineId(), request.GetAttempt())
-	if err != nil {
-		return nil, err
-	}
-	return cloudinit.Adopt(boot.Seed(request, join, beacon))
+	return cloudinit.Adopt(adoption.Seed)
 }

@@ -22,8 +22,8 @@ type Adoption struct {
 	Pin string
 	// Token is the machine's one-time join token.
 	Token string
-	// BeaconToken lets the machine report the progress of its boot.
-	BeaconToken string
+	// Seed is what the script, or user-data in its place, is made from.
+	Seed cloudinit.Seed
 }
 
 func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {

@@ -21,14 +21,14 @@ func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetM
 			WithHint("`provisionr why %s` shows its state", req.Name)
 	}
 	snapshot := s.State.Read()
-	tokens := Adoption{Token: "REDACTED-JOIN-TOKEN", BeaconToken: "REDACTED-BEACON-TOKEN"}
+	adoption := Adoption{Seed: boot.Seed(launch, "REDACTED-JOIN-TOKEN", "REDACTED-BEACON-TOKEN")}
 	redacted := adoptable(snapshot, m) != nil || m.GetStatus().GetAddress() == ""
 	if !redacted {
-		if tokens, err = s.Adoption(snapshot, m); err != nil {
+		if adoption, err = s.Adoption(snapshot, m); err != nil {
 			return nil, err
 		}
 	}
-	data, err := cloudinit.Render(boot.Seed(launch, tokens.Token, tokens.BeaconToken))
+	data, err := cloudinit.Render(adoption.Seed)
 	if err != nil {
 		return nil, err
 	}
