@@ -4,6 +4,7 @@ description: |
   This package has no server. The package provisionr has both.
 conflicts: [provisionr]
 contents:
+  - {dst: /usr/share/doc/provisionr-cli, type: dir, packager: rpm}
   - {src: cli/provisionr, dst: /usr/bin/provisionr}
   - {src: share, dst: /usr/share, type: tree}
   - {src: LICENSE, dst: /usr/share/doc/provisionr-cli/copyright}

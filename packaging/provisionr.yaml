@@ -5,6 +5,9 @@ description: |
 depends: [systemd, ca-certificates]
 conflicts: [provisionr-cli]
 contents:
+  # rpm removes only the directories that a package lists.
+  - {dst: /usr/lib/provisionr, type: dir, packager: rpm}
+  - {dst: /usr/share/doc/provisionr, type: dir, packager: rpm}
   - {src: bin/provisionr, dst: /usr/bin/provisionr}
   - {src: agents/*, dst: /usr/lib/provisionr/}
   - {src: share, dst: /usr/share, type: tree}
