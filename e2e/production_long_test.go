@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"net/http"
@@ -24,7 +23,8 @@ type site struct {
 	*dev  // It starts no server: only its command line and context file are used.
 	t     *testing.T
 	first *bare
-	files string // the URL of the package
+	dist  string // the directory of a release
+	files string // its URL
 }
 
 // TestProduction follows production.md with the Debian package. $PROVISIONR_DIST names a release that is already built from this commit.
@@ -83,13 +83,12 @@ func TestProduction(t *testing.T) {
 }
 
 func newSite(t *testing.T, dist string) *site {
-	s := &site{dev: newDev(t), t: t, first: prepareBare(t, "t-site", "")}
+	s := &site{dev: newDev(t), t: t, first: prepareBare(t, "t-site", ""), dist: dist}
 	listener, err := net.Listen("tcp", s.first.subnet.Gateway()+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	packages, _ := filepath.Glob(filepath.Join(dist, "provisionr_*.deb"))
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, cmp.Or(packages...)) })}
+	server := &http.Server{Handler: http.FileServer(http.Dir(dist))}
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
 	s.files = "http://" + listener.Addr().String()
@@ -107,9 +106,20 @@ func (s *site) host(n int) *bare {
 	return &b
 }
 
+// fetch copies the release's files that match a pattern to a host.
+func (s *site) fetch(host siteHost, pattern string) {
+	files, err := filepath.Glob(filepath.Join(s.dist, pattern))
+	if len(files) == 0 {
+		s.t.Fatalf("the release has no %s: %v", pattern, err)
+	}
+	for _, file := range files {
+		s.on(host, "curl -fsS --noproxy '*' -O "+s.files+"/"+filepath.Base(file))
+	}
+}
+
 func (s *site) install(b *bare) {
-	s.on(b, "curl -fsS --noproxy '*' -o provisionr_0_amd64.deb "+s.files)
-	s.on(b, doctest.Line(s.t, "production.md: apt install")+" --yes")
+	s.fetch(b, "provisionr_*_"+runtime.GOARCH+".deb")
+	s.on(b, doctest.Line(s.t, "production.md: apt install", "amd64", runtime.GOARCH)+" --yes")
 }
 
 // join sets up the server name on b, through the member on via.
@@ -124,12 +134,17 @@ func (s *site) join(b *bare, name string, via *bare) {
 		"--name s2", "--name "+name, "s2.example.com", b.address, "s1.example.com", via.address, "TOKEN", strings.TrimSpace(token)))
 }
 
+// A siteHost runs lines as root on a container or a virtual machine.
+type siteHost interface {
+	sh(t *testing.T, line string) (string, error)
+}
+
 // on runs a line as root on a host. The line and its output can hold credentials, so only a failure's output is shown.
-func (s *site) on(b *bare, line string) string {
+func (s *site) on(host siteHost, line string) string {
 	s.t.Helper()
-	out, err := b.sh(s.t, "cd /root && "+line)
+	out, err := host.sh(s.t, "cd /root && "+line)
 	if err != nil {
-		s.t.Fatalf("on %s: %v\n%s", b.address, err, out)
+		s.t.Fatalf("%v\n%s", err, out)
 	}
 	return out
 }
