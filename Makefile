@@ -213,7 +213,7 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 .PHONY: test-long
 test-long: build ## Run the tests at full depth on new seeds: the given PARTS, or all that have not passed at this commit (hours)
 	@tools/prerequisites long
-	@PROGRAMS='$(PROGRAMS)' PROVIDERS='$(PROVIDERS)' tools/long/run $(PARTS)
+	@PROGRAMS='$(PROGRAMS)' PROVIDERS='$(PROVIDERS)' MAKEFLAGS=--no-print-directory tools/long/run $(PARTS)
 
 .PHONY: test-long-summary
 test-long-summary: ## List the parts of test-long, and at which commit each has passed
