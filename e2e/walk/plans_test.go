@@ -42,7 +42,7 @@ var (
 	machineGoes = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
 	machinesGo  = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
 	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
-	dataReturns = regexp.MustCompile(`gets the outdated kept disk (\d)(?: \((\S+)\))?`)
+	dataReturns = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
 	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
 	movesTo     = regexp.MustCompile(`: from .*? to (.*)`)
 )
@@ -82,9 +82,8 @@ func (w *walk) hasLabel(slot, number, label string) bool {
 	return false
 }
 
-// approve carries a plan out, and notes what it has said.
-func (w *walk) approve(c *provisionrv1.Change, carryOut func() error) error {
-	before := w.Read()
+// approve carries a plan out, and notes what it has said of the state before it.
+func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut func() error) error {
 	if err := carryOut(); err != nil || c.GetAction() == "none" {
 		return err
 	}

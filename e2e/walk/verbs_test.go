@@ -93,11 +93,12 @@ func (w *walk) objects(name string) []*provisionrv1.Object {
 
 // planned carries a request out with the fingerprint of its plan.
 func (w *walk) planned(r *provisionrv1.PlanRequest, carryOut func(fingerprint string) error) error {
+	before := w.Read()
 	plan, err := w.Plan(w.ctx, r)
 	if err != nil {
 		return err
 	}
-	return w.approve(plan.Changes[0], func() error { return carryOut(cmp.Or(plan.Fingerprint, plan.Changes[0].Fingerprint)) })
+	return w.approve(before, plan.Changes[0], func() error { return carryOut(cmp.Or(plan.Fingerprint, plan.Changes[0].Fingerprint)) })
 }
 
 func (w *walk) apply(name, edits string) error {
@@ -131,11 +132,12 @@ func (w *walk) deletePool(name string) error {
 }
 
 func (w *walk) undo(name string) error {
+	before := w.Read()
 	plan, err := w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, DryRun: true})
 	if err != nil {
 		return err
 	}
-	return w.approve(plan.Change, func() error {
+	return w.approve(before, plan.Change, func() error {
 		return failure(w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, Fingerprint: plan.Fingerprint}))
 	})
 }

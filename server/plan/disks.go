@@ -31,6 +31,9 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		case d.Number == 0, o.Block != nil:
 		case d.Fate == replacement.LeftBehind && (soon || changes):
 			lose(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
+			if soon && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
+				say(&c.Losses, "until SLOTS has moved, it serves from all its old disks, with data that may be outdated on kept %s", d)
+			}
 		case d.Fate == replacement.Returns && (soon || changes):
 			lose(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
