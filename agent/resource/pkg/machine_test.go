@@ -17,15 +17,13 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-	hostarchive "github.com/provisionr/provisionr/server/provider/host/archive"
-	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// ten are small packages that a new machine lacks.
+// ten are small packages that a Debian standard system lacks.
 var ten = []string{"tree", "jq", "ncdu", "rsync", "unzip", "strace", "socat", "pv", "htop", "bc"}
 
-// basePath is the system of local machines with the archive's lists and the ten packages in apt's cache. It is kept.
-const basePath = "/var/cache/provisionr/with-packages"
+// basePath is a Debian standard system with the archive's lists and the ten packages in apt's cache. It is kept.
+const basePath = "/var/cache/provisionr/standard-2"
 
 // chrooted runs programs within a root directory.
 type chrooted struct{ root string }
@@ -43,15 +41,11 @@ func base(t *testing.T) string {
 	}
 	temp := basePath + ".making"
 	run(t, "rm", "-rf", temp)
-	system, err := hostarchive.Open(hostarchive.Config{}).Container(t.Context(), rootfs.Default())
-	if err != nil {
-		t.Fatal(err)
-	}
-	run(t, "cp", "-a", system, temp)
-	// As on other machines, dpkg is to sync, and to install whole packages.
-	run(t, "rm", temp+"/etc/dpkg/dpkg.cfg.d/99mmdebstrap")
-	run(t, "cp", "--remove-destination", "/etc/resolv.conf", "/etc/hosts", temp+"/etc")
-	run(t, "chroot", temp, "sh", "-ec", "apt-get -qq update; apt-get -y --download-only install "+strings.Join(ten, " "))
+	run(t, "mkdir", "-p", filepath.Dir(temp))
+	run(t, "mmdebstrap", "--variant=standard", "--include=ca-certificates,systemd,openssh-server,nftables,sudo",
+		"--skip=cleanup/apt/lists,cleanup/apt/cache",
+		"--customize-hook=chroot \"$1\" apt-get -qq update", "--customize-hook=chroot \"$1\" apt-get clean",
+		"--customize-hook=chroot \"$1\" apt-get -y --download-only install "+strings.Join(ten, " "), "bookworm", temp)
 	run(t, "mv", temp, basePath)
 	return basePath
 }
