@@ -51,11 +51,14 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 			lines.add("converge %s", o.slot)
 		}
 	}
+	undone := r.automaticUndo(then)
 	for _, o := range outcomes {
 		r.describeDisks(then, o, said.of(o.slot), c)
 		if o.stays {
 			r.describeInterim(then, o.To.GetIndex(), &said, c)
-			r.describeUndo(then, o, said.of(o.slot), c)
+		}
+		if o.stays && undone != nil {
+			r.describeUndo(then, undone, o, said.of(o.slot), c)
 		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
 			r.deleteMachine(o.machine, c)

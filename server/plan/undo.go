@@ -41,18 +41,26 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 	return notes
 }
 
-// describeUndo warns if an undo that asks nobody would replace a slot's machine. It may go back further than the change at hand.
-func (r *Plan) describeUndo(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+// automaticUndo returns the pool as an undo that asks nobody would make it, or nil. It may go back further than the change at hand.
+func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 	if pool.GetSpec().GetRollout().GetOnFailure() != "undo" {
+		return nil
+	}
+	if to := r.After.RollbackTarget(pool); to != nil {
+		return r.After.PoolAt(pool, to.GetGeneration())
+	}
+	return nil
+}
+
+// describeUndo warns if the return to undone would replace a slot's machine.
+func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+	m := cmp.Or(replacement.Successor(r.After, pool, o.To.GetIndex()), o.machine)
+	if m == nil {
 		return
 	}
-	to, m := r.After.RollbackTarget(pool).GetGeneration(), cmp.Or(replacement.Successor(r.After, pool, o.To.GetIndex()), o.machine)
-	if to == 0 || m == nil {
-		return
-	}
-	if back := decide(r.After, r.After.PoolAt(pool, to), m); back.Differs != "" {
+	if back := decide(r.After, undone, m); back.Differs != "" {
 		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to generation %d, and SLOTS would be replaced, with %s: %s",
-			to, back.Loss(), back.Differs)
+			undone.GetMetadata().GetGeneration(), back.Loss(), back.Differs)
 	}
 }
 
