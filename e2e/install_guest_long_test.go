@@ -15,16 +15,11 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
-	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
 // TestContainerImage builds and runs the image as install.md says, and replaces the container under a machine.
 func TestContainerImage(t *testing.T) {
-	builder := image.Builder{Dir: filepath.Join(hostCache, "qemu"), Archive: archive.Open(archive.Config{})}
-	debian, err := builder.Ensure(t.Context(), rootfs.Default())
-	if err != nil {
-		t.Fatal(err)
-	}
+	debian := debianImage(t)
 	disk := cachedGuest(t, "testdata/lookalikes/derive", debian.Path, "testdata/guests/podman")
 	s := newSite(t, release(t))
 	host := s.bootGuest(disk, debian.Kernel, "ttyS0", "qemu-system-x86_64 -machine q35")

@@ -37,13 +37,19 @@ const (
 	hostCache            = "/var/cache/provisionr"
 )
 
-// lookalikeDisk returns the image that a script of testdata/lookalikes makes on top of another.
-func lookalikeDisk(t *testing.T, base, name string) image.Image {
+// debianImage returns the default image of the provider qemu.
+func debianImage(t *testing.T) image.Image {
 	builder := image.Builder{Dir: filepath.Join(hostCache, "qemu"), Archive: archive.Open(archive.Config{})}
 	disk, err := builder.Ensure(t.Context(), rootfs.Default())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return disk
+}
+
+// lookalikeDisk returns the image that a script of testdata/lookalikes makes on top of another.
+func lookalikeDisk(t *testing.T, base, name string) image.Image {
+	disk := debianImage(t)
 	scripts := filepath.Join(repo, "e2e", "testdata", "lookalikes")
 	for _, script := range slices.Compact([]string{base, name}) {
 		out := output(t, filepath.Join(scripts, "derive"), disk.Path, filepath.Join(scripts, script), filepath.Join(hostCache, "lookalikes"))
