@@ -211,7 +211,7 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 ##@ Test in depth
 
 .PHONY: test-long
-test-long: build ## Run the tests at full depth on new seeds: the given PARTS, or all that have not passed at this commit (hours)
+test-long: prerequisites build ## Run the tests at full depth on new seeds: the given PARTS, or all that have not passed at this commit (hours)
 	@tools/prerequisites long
 	@PROGRAMS='$(PROGRAMS)' PROVIDERS='$(PROVIDERS)' MAKEFLAGS=--no-print-directory tools/long/run $(PARTS)
 
