@@ -15,8 +15,10 @@ BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
 
-# Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them.
-export GOFLAGS := $(filter-out -trimpath,$(GOFLAGS)) -trimpath
+# Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them. The linker drops debugging
+# information from all of them, and the compiler needs a sixth less time without it.
+ALIKE := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(filter-out $(ALIKE),$(GOFLAGS)) $(ALIKE)
 ifeq ($(COMMIT),)
 GOFLAGS += -buildvcs=false
 endif
