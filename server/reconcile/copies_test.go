@@ -38,6 +38,7 @@ func TestEachCopyGetsNewDisks(t *testing.T) {
 		m.to("a")
 		m.arrives("a")
 		m.expectSet(3)
+		m.movedTwice()
 		disks, err := m.clouds["a"].Provider(reconciletest.ClusterID).KeptDisks(context.Background(), "web-1")
 		if err != nil || !slices.ContainsFunc(disks, func(d *provisionrv1.KeptDisk) bool { return d.GetSet() == 0 }) {
 			t.Errorf("web-1 has the disks %v (%v), want its first among them", disks, err)

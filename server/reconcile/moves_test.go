@@ -113,17 +113,23 @@ func (m *mover) after(event string, n int) {
 	m.Until(event, func(*state.Snapshot) bool { return m.events(event) >= n })
 }
 
+// movedTwice requires two moves, each without a halt and with one new machine for each slot.
+func (m *mover) movedTwice() {
+	m.t.Helper()
+	if made, halts := m.events("MachineCreated"), m.events("RolloutHalted"); made != 9 || halts != 0 || m.events("PoolMoving") != 2 {
+		m.t.Errorf("%d machines were made, with %d halts; want 9 and none", made, halts)
+	}
+}
+
 func TestPoolMovesThereAndBack(t *testing.T) {
-	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum, "kept disks": withData} {
+	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum} {
 		t.Run(name, func(t *testing.T) {
 			moving(t, base, nil, func(m *mover) {
 				for _, at := range []string{"b", "a"} {
 					m.to(at)
 					m.arrives(at)
 				}
-				if made, halts := m.events("MachineCreated"), m.events("RolloutHalted"); made != 9 || halts != 0 || m.events("PoolMoving") != 2 {
-					t.Errorf("%d machines were made, with %d halts; want 9 and none", made, halts)
-				}
+				m.movedTwice()
 			})
 		})
 	}
