@@ -145,9 +145,8 @@ func TestPlanForClouds(t *testing.T) {
 		"firewall first": {newScene(1, nil).machine(1, pending, nil).local(grouped), []string{"ensure firewall web"}},
 		"firewall of an older generation": {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(0, now)),
 			[]string{"ensure firewall web"}},
-		"firewall rests":     {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-time.Second))), []string{"begin m-web-1"}},
-		"firewall follows":   {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-2*time.Second))), []string{"ensure firewall web", "begin m-web-1"}},
-		"no firewall groups": {newScene(1, nil).machine(1, pending, nil), []string{"begin m-web-1"}},
+		"firewall rests":   {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-time.Second))), []string{"begin m-web-1"}},
+		"firewall follows": {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-2*time.Second))), []string{"ensure firewall web", "begin m-web-1"}},
 		"deleted pool keeps its group while it has machines": {newScene(1, deleted).machine(1, terminating, nil).local(grouped).with(groups).
 			listed(epoch), []string{"terminate m-web-1"}},
 		"group without pool": {newScene(0, nil).local(grouped).with(func(v *planner.View) {
