@@ -60,8 +60,12 @@ func TestChangedParametersAreRefused(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
 	p := c.provider(t, "c1", nil)
 	request := requestFor(t, p, machine, &provisionrv1.Wish{})
+	before := proto.CloneOf(request.Request)
 	if _, err := p.Launch(t.Context(), request); err != nil {
 		t.Fatal(err)
+	}
+	if !proto.Equal(before, request.Request) {
+		t.Errorf("the request, which others hold, became %v", request.Request)
 	}
 	request.UserData = []byte("#cloud-config\n{a: b}\n")
 	_, err := p.Launch(t.Context(), request)
@@ -272,16 +276,5 @@ func TestConsole(t *testing.T) {
 	}
 	if text, err := p.Console(t.Context(), machine, made.ProviderID); err != nil || text != "booting\nLinux\n" {
 		t.Errorf("the console is %q, %v", text, err)
-	}
-}
-
-// TestSameRequestSameChoice: Launch does not change the request, which others hold.
-func TestSameRequestSameChoice(t *testing.T) {
-	c := startCloud(t, ec2test.Config{})
-	p := c.provider(t, "c1", nil)
-	request := requestFor(t, p, machine, &provisionrv1.Wish{})
-	before := proto.CloneOf(request.Request)
-	if _, err := p.Launch(t.Context(), request); err != nil || !proto.Equal(before, request.Request) {
-		t.Errorf("%v; the request became %v", err, request.Request)
 	}
 }
