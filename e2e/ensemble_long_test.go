@@ -151,7 +151,8 @@ func copyProgram(t *testing.T, to, name, end string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
 
-// TestEnsembleFails gives an ensemble a configuration with which no server starts: one machine tries it, and each way out mends it.
+// TestEnsembleFails gives an ensemble a configuration with which no server starts: one machine tries it and gets its accepted file back,
+// and each way out mends the pool.
 func TestEnsembleFails(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
@@ -163,14 +164,28 @@ func TestEnsembleFails(t *testing.T) {
 	e.whole(3)
 	byHand := e.byHand(t)
 	const right = "grep -q tickTime=2000 /etc/zookeeper/conf/zoo.cfg"
+	written := func() []string { return strings.Split(e.each("stat --format=%z /etc/zookeeper/conf/zoo.cfg"), "\n") }
 	fails := func() {
 		t.Helper()
+		before := written()
 		code, out := d.code("apply", "-f", d.manifest(bad), "--yes", "--timeout", "10m")
 		if code != 1 || !strings.Contains(out, "is halted") || !strings.Contains(out, "check.serves") && !strings.Contains(out, "service/zookeeper") {
 			t.Errorf("apply ends with %d, wanted 1 and the reason:\n%s", code, out)
 		}
-		if has := strings.Count(e.each("grep -c soon /etc/zookeeper/conf/zoo.cfg"), "1"); has != 1 {
-			t.Errorf("%d machines have what fails, wanted 1", has)
+		d.eventually("every machine has the accepted file", time.Minute, func() error {
+			if got := e.each("grep tickTime /etc/zookeeper/conf/zoo.cfg"); got != strings.Repeat("tickTime=2000\n", 3) {
+				return fmt.Errorf("they have\n%s", got)
+			}
+			return nil
+		})
+		tried := 0
+		for i, now := range written() {
+			if now != before[i] {
+				tried++
+			}
+		}
+		if tried != 1 {
+			t.Errorf("%d machines have tried what fails, wanted 1", tried)
 		}
 	}
 	t.Run("undone by a person", func(t *testing.T) {
