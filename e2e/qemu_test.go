@@ -106,6 +106,11 @@ func (d *dev) virtual(t *testing.T) {
 	if out, err := exec.Command("ps", "-eo", "args").CombinedOutput(); err != nil || strings.Contains(string(out), m.Metadata.Name) {
 		t.Errorf("processes are left: %v\n%s", err, out)
 	}
+	const superblock = `qemu-img convert -O raw "$0"/*.qcow2 "$1" && dumpe2fs -h "$1"`
+	kept := filepath.Join(d.data(), "s1", "qemu", "vms", "disks", "vm-1")
+	if out := output(t, "sh", "-c", superblock, kept, filepath.Join(t.TempDir(), "raw")); strings.Contains(out, "needs_recovery") {
+		t.Errorf("the kept disk was not unmounted:\n%s", out)
+	}
 }
 
 // favourEmulator waits for the first virtual machine and raises its share of the processors. Linux shares them among sessions (sched(7),

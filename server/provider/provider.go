@@ -109,6 +109,9 @@ func WithImage(w *provisionrv1.Wish, id string) *provisionrv1.Wish {
 	return w
 }
 
+// ShutdownGrace is how long a guest with kept disks has to write to them. It is half of what a call of Terminate may take.
+const ShutdownGrace = time.Minute
+
 // DiskKeeper is implemented by providers whose disks can outlive their machine.
 //
 // A kept disk belongs to a slot. Its tags identify it by cluster, LaunchRequest.slot and [DiskName]. For each entry of

@@ -117,6 +117,22 @@ func (m *monitor) status() (string, error) {
 	return s.Status, err
 }
 
+// writes counts the guest's writes to each disk, by node name (QEMU QMP reference manual, BlockStats).
+func (m *monitor) writes() (map[string]int64, error) {
+	var disks []struct {
+		Node  string `json:"node-name"`
+		Stats struct {
+			Writes int64 `json:"wr_operations"`
+		}
+	}
+	err := m.execute("query-blockstats", &disks)
+	counts := map[string]int64{}
+	for _, d := range disks {
+		counts[d.Node] = d.Stats.Writes
+	}
+	return counts, err
+}
+
 func (m *monitor) close() error { return m.conn.Close() }
 
 // queryQMP runs one query on a new connection.

@@ -15,12 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-const (
-	// shutdownGrace is how long a guest with kept disks has to write to them. It is half of what a call of Terminate may take.
-	shutdownGrace = time.Minute
-	// endedFor is longer than a call of Launch may take.
-	endedFor = 15 * time.Minute
-)
+// endedFor is longer than a call of Launch may take.
+const endedFor = 15 * time.Minute
 
 // endings has the machines that this provider was lately asked to terminate, so that a launch that overlaps does not clone them again.
 type endings struct {
@@ -127,7 +123,7 @@ func (r *removal) stop(ctx context.Context, m *machine, gently bool) error {
 		if faultOf(err) == nil {
 			return err
 		}
-	} else if time.Since(r.asked) < shutdownGrace {
+	} else if time.Since(r.asked) < provider.ShutdownGrace {
 		return nil
 	}
 	_, err := run(ctx, r.p, "power off "+m.name(), methods.PowerOffVM_Task, &types.PowerOffVM_Task{This: m.ref})
