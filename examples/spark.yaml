@@ -64,6 +64,9 @@ spec:
   extends: spark
   size: 1
   roles: [hadoop]
+  hardware: {disks: [{sizeGib: 10, keep: true}]} # a replacement finds the workers and applications here
+  filesystems: [{path: /var/lib/spark, disk: 1}]
+  skipInContainers: true # the local provider ignores the disk
   services:
     - name: spark-master
       waitFor: [{pool: hadoop-master, port: 8020}]
