@@ -2,6 +2,7 @@ package filesystem
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -28,7 +29,15 @@ func (f *filesystem) mount(ctx context.Context) error {
 	if err := f.host.Units.Start(ctx, f.unit); err != nil || slices.Contains(f.want.Options, "ro") {
 		return err
 	}
-	// No confined service can use what mkfs has made. A label that somebody has chosen stays.
+	if err := f.labelNew(ctx); err != nil {
+		// If it stayed mounted, the next run would find nothing to do.
+		return errors.Join(err, f.host.Units.Stop(ctx, f.unit))
+	}
+	return nil
+}
+
+// labelNew labels what mkfs has made, which no confined service could use. A label that somebody has chosen stays.
+func (f *filesystem) labelNew(ctx context.Context) error {
 	current, err := command.Run(ctx, f.host, host.Command{Path: "stat", Args: []string{"--format=%C", f.want.Path}})
 	if err != nil || !strings.Contains(string(current), ":unlabeled_t") {
 		return err

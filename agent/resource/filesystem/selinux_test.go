@@ -32,3 +32,15 @@ func TestSELinuxLabels(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlabeledFilesystemDoesNotStayMounted(t *testing.T) {
+	m := newMachine(t)
+	m.disk("vdb", "", 8)
+	hosttest.EnableSELinux(t, m.host, m.commands)
+	m.commands.Answer("stat", "system_u:object_r:unlabeled_t:s0\n")
+	m.commands.Fail("restorecon -i /data/lost+found", 1, "Permission denied")
+	err := m.resource(&agentv1.Filesystem{Disk: 1}).Apply(t.Context())
+	if unit, _ := m.host.Units.Unit(t.Context(), "data.mount"); err == nil || unit.Active == "active" {
+		t.Errorf("the unit is %s: %v", unit.Active, err)
+	}
+}
