@@ -35,11 +35,8 @@ func printed() []string {
 	return lines
 }
 
-// TestRecordFolders has a cluster live through what users do, and keeps what is on the disks then.
-func TestRecordFolders(t *testing.T) {
-	if *record == "" {
-		t.Skip("only with -record")
-	}
+// recordFolders has a cluster live through what users do, and keeps what is on the disks then.
+func recordFolders(t *testing.T) {
 	dir, machines := t.TempDir(), t.TempDir()
 	m := start(t, dir, machines)
 	m.act()

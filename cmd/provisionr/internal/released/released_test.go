@@ -95,6 +95,7 @@ func (s surface) defaults(t *testing.T, f txtar.File) {
 // TestSurface fails when something is taken away that a release offered.
 func TestSurface(t *testing.T) {
 	if *record != "" {
+		recordFolders(t)
 		recordSurface(t)
 	}
 	for _, release := range releases(t) {
