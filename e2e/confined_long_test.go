@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -110,17 +108,10 @@ func (d *dev) confined(t *testing.T, module securityModule, proven func()) {
 
 // confinedPool makes the module's image, and returns the manifest for it.
 func confinedPool(t *testing.T, module securityModule) string {
-	// The backlog holds what is denied before auditd starts. The rest turns off what is slow to emulate.
-	const arguments = " audit=1 audit_backlog_limit=8192 mitigations=off no5lvl noxsave clearcpuid=smap,smep,erms"
-	disk, image := lookalikeDisk(t, "audited", module.name), filepath.Join(t.TempDir(), "image.qcow2")
-	output(t, "testdata/lookalikes/bootable", disk.Path, image, "security="+module.name+arguments)
-	sum := strings.Fields(output(t, "sha256sum", image))[0]
-	t.Cleanup(func() { _ = os.Remove(filepath.Join(hostCache, "images", sum)) }) // The provider's copy, if it got that far.
-	manifest, err := os.ReadFile("testdata/confined.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.NewReplacer("IMAGE", image, "SHA256", sum, "MODULE", module.name+": "+module.mode).Replace(string(manifest))
+	// The backlog holds what is denied before auditd starts.
+	image := ownImage(t, "security="+module.name+" audit=1 audit_backlog_limit=8192", "audited", module.name)
+	fill := strings.NewReplacer("IMAGE", image.URL, "SHA256", image.Sha256, "MODULE", module.name+": "+module.mode)
+	return fill.Replace(string(read(t, "testdata/confined.yaml")))
 }
 
 // noDenials reads the audit log of all boots. First it has BIND read a file that neither module allows, and waits for that denial.

@@ -36,7 +36,7 @@ type hadoop struct {
 func TestHadoop(t *testing.T) {
 	t.Parallel()
 	h := startHadoop(t)
-	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
+	h.oneWorker()
 	h.apply()
 	h.allProven()
 	h.wordCount()
@@ -89,6 +89,10 @@ func (h *hadoop) edit(pairs ...string) {
 		}
 		h.text = strings.Replace(h.text, pairs[i], pairs[i+1], 1)
 	}
+}
+
+func (h *hadoop) oneWorker() {
+	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
 }
 
 func (h *hadoop) apply(flags ...string) {

@@ -186,7 +186,7 @@ func (d *dev) pv(args ...string) string {
 
 // try runs the CLI and returns standard output, and standard error within the error.
 func (d *dev) try(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(d.t.Context(), 20*time.Minute)
+	ctx, cancel := context.WithTimeout(d.t.Context(), 45*time.Minute) // Longer than any --timeout of a test.
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary("provisionr"), args...)
 	cmd.Env = d.env()

@@ -22,7 +22,6 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	"github.com/provisionr/provisionr/internal/ntp"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
-	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
@@ -36,27 +35,6 @@ const (
 	guestMAC             = "02:00:00:00:00:01"
 	hostCache            = "/var/cache/provisionr"
 )
-
-// debianImage returns the default image of the provider qemu.
-func debianImage(t *testing.T) image.Image {
-	builder := image.Builder{Dir: filepath.Join(hostCache, "qemu"), Archive: archive.Open(archive.Config{})}
-	disk, err := builder.Ensure(t.Context(), rootfs.Default())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return disk
-}
-
-// lookalikeDisk returns the image that a script of testdata/lookalikes makes on top of another.
-func lookalikeDisk(t *testing.T, base, name string) image.Image {
-	disk := debianImage(t)
-	scripts := filepath.Join(repo, "e2e", "testdata", "lookalikes")
-	for _, script := range slices.Compact([]string{base, name}) {
-		out := output(t, filepath.Join(scripts, "derive"), disk.Path, filepath.Join(scripts, script), filepath.Join(hostCache, "lookalikes"))
-		disk.Path, disk.Format = out[strings.LastIndexByte(out, '\n')+1:], "raw"
-	}
-	return disk
-}
 
 // vpc is a network namespace that stands for a subnet at EC2. It has no link to the host, and only packages get in, through the proxy.
 type vpc struct {

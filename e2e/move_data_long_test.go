@@ -60,9 +60,7 @@ func TestPostgresMovesWithItsDisk(t *testing.T) {
 		d.pv("apply", "-f", d.manifest(strings.Replace(movingDatabase, "PLACE", place, 1)), "--yes", "--timeout", "40m")
 		d.waitReady("db", 1)
 	}
-	sql := func(query string) string {
-		return strings.TrimSpace(d.pv("exec", "db-1", "--", "runuser", "-u", "postgres", "--", "psql", "-Atc", query))
-	}
+	sql := func(query string) string { return strings.TrimSpace(d.pv(psql("db-1", query)...)) }
 	const digest = "SELECT count(*), md5(string_agg(v, '' ORDER BY v)) FROM t"
 	apply("east")
 	d.drainQuickly()

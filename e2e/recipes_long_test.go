@@ -18,24 +18,26 @@ func TestRecipePostgreSQL(t *testing.T) {
 	d := startDev(t)
 	d.setSecret("postgres-replication", "0123456789abcdef\n")
 	d.applyRecipe(recipe(t, "postgresql"))
-	sql := func(slot, statement string) []string {
-		return []string{"exec", slot, "--", "runuser", "-u", "postgres", "--", "psql", "-Atc", statement}
-	}
-	d.pv(sql("postgres-1", "CREATE TABLE t AS SELECT 'replicated' AS word")...)
-	d.awaitOutput("replicated", sql("postgres-standby-1", "TABLE t")...)
-	if _, err := d.try(sql("postgres-standby-1", "DELETE FROM t")...); err == nil {
+	d.pv(psql("postgres-1", "CREATE TABLE t AS SELECT 'replicated' AS word")...)
+	d.awaitOutput("replicated", psql("postgres-standby-1", "TABLE t")...)
+	if _, err := d.try(psql("postgres-standby-1", "DELETE FROM t")...); err == nil {
 		t.Fatal("the standby accepted a write")
 	}
 
 	// The failover of docs/recipes.md.
 	d.pv("scale", "postgres", "0", "--wait")
 	d.waitReady("postgres", 0)
-	d.pv(sql("postgres-standby-1", "SELECT pg_promote()")...)
+	d.pv(psql("postgres-standby-1", "SELECT pg_promote()")...)
 	d.applyRecipe(strings.NewReplacer(
 		"size: 1\n  aliases: [postgres-primary]", "size: 0", "extends: postgres", "extends: postgres\n  aliases: [postgres-primary]",
 		"primary: postgres-1", "primary: postgres-standby-1", "pool: postgres,", "pool: postgres-standby,",
 	).Replace(recipe(t, "postgresql")))
-	d.awaitOutput("replicated", sql("postgres-standby-1", "DELETE FROM t RETURNING word")...)
+	d.awaitOutput("replicated", psql("postgres-standby-1", "DELETE FROM t RETURNING word")...)
+}
+
+// psql returns the arguments of the CLI that run a statement on a machine.
+func psql(slot, statement string) []string {
+	return []string{"exec", slot, "--", "runuser", "-u", "postgres", "--", "psql", "-Atc", statement}
 }
 
 func TestRecipeKafka(t *testing.T) {
@@ -64,10 +66,17 @@ func TestRecipeCassandra(t *testing.T) {
 
 func TestRecipeSpark(t *testing.T) {
 	h := startHadoop(t)
-	h.edit("size: 3", "size: 1", "keepAtLeast: 2", "keepAtLeast: 1", `replication: "2"`, `replication: "1"`)
-	spark := strings.NewReplacer("size: 2", "size: 1", `replication: "2"`, `replication: "1"`).Replace(javaRecipe(t, "spark", h.subnet.Gateway()))
-	h.applyRecipe(h.text + "---\n" + spark)
-	const hdfs = "hadoop-java org.apache.hadoop.fs.FsShell "
+	h.oneWorker()
+	h.applyRecipe(h.text + "---\n" + smallSpark(t, h.subnet.Gateway()))
+	h.sparkSums()
+}
+
+func smallSpark(t *testing.T, gateway string) string {
+	return strings.NewReplacer("size: 2", "size: 1", `replication: "2"`, `replication: "1"`).Replace(javaRecipe(t, "spark", gateway))
+}
+
+// sparkSums runs a job that writes to HDFS and reads the result.
+func (h *hadoop) sparkSums() {
 	h.prints(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")
 	h.prints("spark-master-1", "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
 		"--conf spark.executor.extraJavaOptions=-XX:TieredStopAtLevel=1 /opt/spark/jars/test-client.jar numbers", "sum 5050 on spark://")

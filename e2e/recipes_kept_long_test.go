@@ -1,0 +1,150 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// These tests run the recipes on virtual machines, and replace the machine that the others depend on. What they read afterwards was
+// only on its kept disk.
+
+func TestKeptPostgreSQL(t *testing.T) {
+	d := startDev(t)
+	d.setSecret("postgres-replication", "0123456789abcdef\n")
+	first, next := ownImage(t, "", "postgres"), ownImage(t, "", "postgres", "renumbered")
+	text := emulated(t, recipe(t, "postgresql"), first)
+	d.launchGuests(text)
+	d.pv(psql("postgres-1", "CREATE TABLE t AS SELECT 'before' AS word")...)
+
+	// Only the primary gets the next image.
+	text = strings.Replace(strings.Replace(text, first.URL, next.URL, 1), first.Sha256, next.Sha256, 1)
+	d.replaceGuest("postgres", "apply", "-f", d.manifest(text), "--no-wait")
+	d.pv(psql("postgres-1", "INSERT INTO t SELECT word || ' and after' FROM t")...)
+	d.awaitOutput("before and after", psql("postgres-standby-1", "TABLE t")...)
+}
+
+func TestKeptKafka(t *testing.T) {
+	d := startDev(t)
+	// Each broker has the only copy of one partition.
+	single := strings.NewReplacer("replication.factor=3", "replication.factor=1", "insync.replicas=2", "insync.replicas=1")
+	d.launchGuests(emulated(t, single.Replace(javaRecipe(t, "kafka", d.subnet.Gateway())), ownImage(t, "", "java")))
+	const kcat = "kcat -m 60 -b kafka.provisionr.internal -t numbers "
+	d.pv("exec", "--timeout", "10m", "kafka-2", "--", "sh", "-ec", "for p in 0 1 2; do seq 1000 | "+kcat+"-P -p $p -X enable.idempotence=true; done")
+	d.replaceGuest("kafka", "machine", "replace", "kafka-1")
+	d.awaitOutput("1501500", "exec", "kafka-3", "--", "sh", "-c", kcat+"-C -e -q | jq -s add")
+}
+
+func TestKeptCassandra(t *testing.T) {
+	d := startDev(t)
+	two := strings.NewReplacer("size: 3", "size: 2", "keepAtLeast: 3", "keepAtLeast: 2")
+	d.launchGuests(emulated(t, two.Replace(javaRecipe(t, "cassandra", d.subnet.Gateway())), ownImage(t, "", "java")))
+	cql := func(want string, statements ...string) {
+		d.awaitOutput(want, append([]string{"exec", "--timeout", "4m", "cassandra-2", "--", "cassandra-java", "Cql"}, statements...)...)
+	}
+	writes := []string{
+		"CREATE KEYSPACE IF NOT EXISTS k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+		"CREATE TABLE IF NOT EXISTS k.t (n int PRIMARY KEY)",
+	}
+	for n := range 100 {
+		writes = append(writes, fmt.Sprintf("INSERT INTO k.t (n) VALUES (%d)", n+1))
+	}
+	cql("", writes...)
+	d.replaceGuest("cassandra", "machine", "replace", "cassandra-1")
+	cql("5050", "SELECT sum(n) FROM k.t")
+}
+
+func TestKeptHadoop(t *testing.T) {
+	h := startHadoop(t)
+	h.oneWorker()
+	h.launchGuests(emulated(t, h.text, ownImage(t, "", "java")))
+	h.prints(hadoopMaster, "seq 1000 | "+hdfs+"-put - /numbers", "")
+	h.replaceGuest("hadoop-master", "machine", "replace", hadoopMaster)
+	h.prints(hadoopMaster, hdfs+"-cat /numbers | jq -s add", "500500")
+	h.wordCount()
+}
+
+// TestKeptSpark has HDFS in containers.
+func TestKeptSpark(t *testing.T) {
+	h := startHadoop(t)
+	h.oneWorker()
+	h.launchGuests(h.text + "---\n" + emulated(t, smallSpark(t, h.subnet.Gateway()), ownImage(t, "", "java")))
+	h.replaceGuest("spark-master", "machine", "replace", "spark-master-1")
+	h.prints("spark-master-1", "journalctl -u spark-master", "Trying to recover worker")
+	h.sparkSums()
+}
+
+// emulated puts a manifest's pools on small virtual machines, and gives them the time that emulation needs.
+func emulated(t *testing.T, manifest string, image poolImage) string {
+	type object = map[string]any
+	var documents []string
+	// Verifying classes is a fifth of a JVM's start.
+	manifest = strings.ReplaceAll(manifest, "-XX:+UseSerialGC", "-XX:+UseSerialGC -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote")
+	for text := range strings.SplitSeq(manifest, "\n---\n") {
+		var document object
+		if err := yaml.Unmarshal([]byte(text), &document); err != nil {
+			t.Fatal(err)
+		}
+		if spec := document["spec"].(object); document["kind"] == "Pool" {
+			spec["provider"], spec["image"] = "vms", image
+			for field, values := range map[string]object{
+				"hardware": {"cpus": 1, "memoryMib": 2048, "diskGib": 4},
+				"safety":   {"silentAfter": "20m", "bootDeadline": "20m", "convergeDeadline": "40m"},
+				"rollout":  {"deadline": "40m"},
+				"ntp":      {"maxOffset": "2s"},
+			} {
+				if spec[field] == nil {
+					spec[field] = object{}
+				}
+				maps.Copy(spec[field].(object), values)
+			}
+			checks, _ := spec["checks"].([]any)
+			for _, check := range checks {
+				maps.Copy(check.(object), object{"timeout": "1m", "retries": 2})
+			}
+		}
+		out, err := yaml.Marshal(document)
+		if err != nil {
+			t.Fatal(err)
+		}
+		documents = append(documents, string(out))
+	}
+	return strings.Join(documents, "---\n")
+}
+
+func (d *dev) launchGuests(manifest string) {
+	d.t.Helper()
+	d.drainQuickly()
+	d.pv("apply", "-f", d.manifest(d.second.Fill(fmt.Sprintf(qemuPlace, "vms", 0))+"---\n"+manifest), "--yes", "--no-wait")
+	d.allReady()
+}
+
+// replaceGuest runs a command that must replace the first machine of a pool.
+func (d *dev) replaceGuest(pool string, args ...string) {
+	d.t.Helper()
+	old := d.bySlot(pool)[pool+"-1"].Metadata.Name
+	d.pv(append(args, "--yes")...)
+	d.eventually(pool+"-1 is another machine", 10*time.Minute, func() error {
+		if now := d.bySlot(pool)[pool+"-1"]; now.Metadata.Name == "" || now.Metadata.Name == old {
+			return fmt.Errorf("it is %+v", now)
+		}
+		return nil
+	})
+	d.allReady()
+}
+
+func (d *dev) allReady() {
+	d.t.Helper()
+	d.eventually("all pools are ready", 40*time.Minute, func() error {
+		if _, err := d.try("wait", "pools", "--timeout", "1m"); err != nil {
+			return fmt.Errorf("%w\n%s", err, d.pv("get", "machines"))
+		}
+		return nil
+	})
+}
