@@ -84,7 +84,7 @@ func TestKeptSpark(t *testing.T) {
 func emulated(t *testing.T, manifest string, image poolImage) string {
 	type object = map[string]any
 	var documents []string
-	// Verifying classes is a fifth of a JVM's start.
+	// A JVM starts sooner if it verifies no classes.
 	manifest = strings.ReplaceAll(manifest, "-XX:+UseSerialGC", "-XX:+UseSerialGC -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote")
 	for text := range strings.SplitSeq(manifest, "\n---\n") {
 		var document object
