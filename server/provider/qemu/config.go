@@ -31,6 +31,8 @@ type Provider struct {
 	config  Config
 	builder *image.Builder
 	fetcher *image.Fetcher
+	// grace is how long a guest may take to shut down.
+	grace time.Duration
 
 	// mu guards the accelerator, which is empty until it was chosen.
 	mu          sync.Mutex
@@ -60,7 +62,7 @@ func New(config Config) (*Provider, error) {
 	if err := config.complete(); err != nil {
 		return nil, err
 	}
-	p := &Provider{config: config}
+	p := &Provider{config: config, grace: provider.ShutdownGrace}
 	var err error
 	if p.Host, err = machines.OpenHost(config.Site, config.Logger, p.linkName); err != nil {
 		return nil, err

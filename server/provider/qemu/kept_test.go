@@ -18,6 +18,7 @@ import (
 // TestKeptDisk boots one machine of a slot after the other. Each counts itself on the slot's disk, and says the count.
 func TestKeptDisk(t *testing.T) {
 	s := bareStand(t)
+	s.p.grace = shutdownPoll // These guests ignore the power button, and must go all the same.
 	path := filepath.Join(t.TempDir(), "disk.img")
 	image := make([]byte, 1<<20)
 	copy(image, countingSector())

@@ -15,7 +15,7 @@ const shutdownPoll = 250 * time.Millisecond
 // Terminate implements provider.Provider. A guest that uses a kept disk may first shut down.
 func (p *Provider) Terminate(ctx context.Context, id, providerID string) error {
 	if host.ValidID(id) && p.askToShutDown(ctx, id) {
-		for asked := time.Now(); time.Since(asked) < provider.ShutdownGrace; {
+		for asked := time.Now(); time.Since(asked) < p.grace; {
 			if at, err := p.stage(id); err == nil && at != started {
 				break
 			}
