@@ -186,7 +186,12 @@ func (d *dev) pv(args ...string) string {
 
 // try runs the CLI and returns standard output, and standard error within the error.
 func (d *dev) try(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(d.t.Context(), 45*time.Minute) // Longer than any --timeout of a test.
+	// The limit cuts no --timeout short, and comes before that of go test, which cleans nothing up.
+	limit := 45 * time.Minute
+	if testing.Short() {
+		limit = 20 * time.Minute
+	}
+	ctx, cancel := context.WithTimeout(d.t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary("provisionr"), args...)
 	cmd.Env = d.env()
