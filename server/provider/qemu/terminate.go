@@ -15,13 +15,14 @@ const shutdownPoll = 250 * time.Millisecond
 // Terminate implements provider.Provider. A guest that uses a kept disk may first shut down.
 func (p *Provider) Terminate(ctx context.Context, id, providerID string) error {
 	if host.ValidID(id) && p.askToShutDown(ctx, id) {
-		for asked := time.Now(); time.Since(asked) < p.grace; {
-			if at, err := p.stage(id); err == nil && at != started {
-				break
-			}
-			if err := provider.Sleep(ctx, shutdownPoll); err != nil {
-				return host.Unknown("cannot wait for machine "+id+" to shut down: %w", err)
-			}
+		asked := time.Now()
+		err := provider.Await(ctx, shutdownPoll, shutdownPoll, func() (bool, error) {
+			at, err := p.stage(id)
+			off := err == nil && at != started
+			return off || time.Since(asked) >= p.grace, nil
+		})
+		if err != nil {
+			return host.Unknown("cannot wait for machine "+id+" to shut down: %w", err)
 		}
 	}
 	return p.Host.Terminate(ctx, id, providerID)
