@@ -262,15 +262,21 @@ func (d *dev) replaced(t *testing.T, pool, slot string, size int) {
 	if err := syscall.Kill(initOf(t, before.Metadata.Name), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	d.eventually(slot+" is another machine", 3*time.Minute, func() error {
-		now := d.bySlot(pool)[slot]
-		if now.Metadata.Name == "" || now.Metadata.Name == before.Metadata.Name {
+	d.awaitAnother(before, 3*time.Minute)
+	d.waitReady(pool, size)
+	d.resolves(t, pool)
+}
+
+// awaitAnother waits until a machine's slot has another one.
+func (d *dev) awaitAnother(old machine, within time.Duration) {
+	d.t.Helper()
+	d.eventually(old.Spec.Slot+" is another machine", within, func() error {
+		now := d.bySlot(old.Spec.Pool)[old.Spec.Slot]
+		if now.Metadata.Name == "" || now.Metadata.Name == old.Metadata.Name {
 			return fmt.Errorf("it is %s, %s: %s", now.Metadata.Name, now.Status.Phase, now.Status.Reason)
 		}
 		return nil
 	})
-	d.waitReady(pool, size)
-	d.resolves(t, pool)
 }
 
 func (d *dev) adopted(t *testing.T, pool string, size int) {

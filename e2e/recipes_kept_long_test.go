@@ -128,14 +128,9 @@ func (d *dev) launchGuests(manifest string) {
 // replaceGuest runs a command that must replace the first machine of a pool.
 func (d *dev) replaceGuest(pool string, args ...string) {
 	d.t.Helper()
-	old := d.bySlot(pool)[pool+"-1"].Metadata.Name
+	old := d.bySlot(pool)[pool+"-1"]
 	d.pv(append(args, "--yes")...)
-	d.eventually(pool+"-1 is another machine", 10*time.Minute, func() error {
-		if now := d.bySlot(pool)[pool+"-1"]; now.Metadata.Name == "" || now.Metadata.Name == old {
-			return fmt.Errorf("it is %+v", now)
-		}
-		return nil
-	})
+	d.awaitAnother(old, 10*time.Minute)
 	d.allReady()
 }
 
