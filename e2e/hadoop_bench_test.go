@@ -34,7 +34,7 @@ func BenchmarkHadoop(b *testing.B) {
 	for range *hadoopRounds {
 		script, began := h.byScript(strings.TrimSpace(configuration)), time.Now()
 		h.apply()
-		h.wordCount()
+		h.wordCount(hadoopMaster)
 		ours := time.Since(began)
 		b.Logf("script %s, provisionr %s", script.Round(time.Second), ours.Round(time.Second))
 		ratios = append(ratios, ours.Seconds()/script.Seconds())

@@ -23,7 +23,7 @@ func TestHadoopLife(t *testing.T) {
 	h.edit("maxUnavailable: 1", "maxUnavailable: 1, silentAfter: 40s")
 	h.apply()
 	h.allProven()
-	h.wordCount()
+	h.wordCount(hadoopMaster)
 	h.prints(hadoopMaster, runJob+"pi '0 500' '500 1000' | xargs", "millionths 3141")
 	// With small blocks, every worker has some.
 	h.prints(hadoopMaster, "head -c 300000000 /dev/urandom >/root/data; "+hdfs+"-D dfs.blocksize=8m -put /root/data /data", "")

@@ -42,5 +42,5 @@ func TestHadoopMoves(t *testing.T) {
 	h.prints(hadoopMaster, "hadoop-java org.apache.hadoop.hdfs.tools.DFSck /", "is HEALTHY")
 	h.prints(hadoopMaster, hdfs+"-cat /data | cmp - /root/data", "")
 	h.allProven()
-	h.wordCount()
+	h.wordCount(hadoopMaster)
 }

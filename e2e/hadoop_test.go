@@ -39,7 +39,7 @@ func TestHadoop(t *testing.T) {
 	h.oneWorker()
 	h.apply()
 	h.allProven()
-	h.wordCount()
+	h.wordCount(hadoopMaster)
 	h.refusesToShrink("0")
 	h.breakReverseName("hadoop-worker-1")
 }
@@ -124,9 +124,9 @@ func (h *hadoop) allProven() {
 	}
 }
 
-func (h *hadoop) wordCount() {
+func (h *hadoop) wordCount(slot string) {
 	h.t.Helper()
-	h.prints(hadoopMaster, runJob+"wordcount 'to be or not to be' | xargs", "be 2 not 1 or 1 to 2")
+	h.prints(slot, runJob+"wordcount 'to be or not to be' | xargs", "be 2 not 1 or 1 to 2")
 }
 
 func (h *hadoop) refusesToShrink(size string) {

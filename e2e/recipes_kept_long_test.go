@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,14 +13,14 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// These tests run the recipes on virtual machines, and replace the machine that the others depend on. What they read afterwards was
-// only on its kept disk.
+// These tests replace the virtual machine that the others of a recipe depend on. What they read afterwards was only on its kept disk.
+// The other machines of the recipes for Java are containers, because each emulated one takes a quarter of an hour.
 
 func TestKeptPostgreSQL(t *testing.T) {
 	d := startDev(t)
 	d.setSecret("postgres-replication", "0123456789abcdef\n")
 	first, next := ownImage(t, "", "postgres"), ownImage(t, "", "postgres", "renumbered")
-	text := emulated(t, recipe(t, "postgresql"), first)
+	text := emulated(t, recipe(t, "postgresql"), first, "postgres", "postgres-standby")
 	d.launchGuests(text)
 	d.pv(psql("postgres-1", "CREATE TABLE t AS SELECT 'before' AS word")...)
 
@@ -33,20 +34,25 @@ func TestKeptPostgreSQL(t *testing.T) {
 func TestKeptKafka(t *testing.T) {
 	d := startDev(t)
 	// Each broker has the only copy of one partition.
-	single := strings.NewReplacer("replication.factor=3", "replication.factor=1", "insync.replicas=2", "insync.replicas=1")
-	d.launchGuests(emulated(t, single.Replace(javaRecipe(t, "kafka", d.subnet.Gateway())), ownImage(t, "", "java")))
-	const kcat = "kcat -m 60 -b kafka.provisionr.internal -t numbers "
-	d.pv("exec", "--timeout", "10m", "kafka-2", "--", "sh", "-ec", "for p in 0 1 2; do seq 1000 | "+kcat+"-P -p $p -X enable.idempotence=true; done")
+	text := strings.NewReplacer("replication.factor=3", "replication.factor=1", "insync.replicas=2", "insync.replicas=1",
+		"2@{{ .Pool.Name }}-2", "11@peer-1", "3@{{ .Pool.Name }}-3", "12@peer-2").Replace(javaRecipe(t, "kafka", d.subnet.Gateway()))
+	guest, peers := splitPool(text, "kafka", 2)
+	peers = strings.ReplaceAll(peers, "{{ .Machine.Index }}", "1{{ .Machine.Index }}")
+	d.launchGuests(emulated(t, guest+peers, ownImage(t, "", "java"), "kafka"))
+	const kcat = "kcat -m 60 -b peer.provisionr.internal -t numbers "
+	d.pv("exec", "--timeout", "10m", "peer-1", "--", "sh", "-ec", "for p in 0 1 2; do seq 1000 | "+kcat+"-P -p $p -X enable.idempotence=true; done")
+	d.awaitOutput("leader 1, replicas: 1,", "exec", "peer-1", "--", "sh", "-c", kcat+"-L")
 	d.replaceGuest("kafka", "machine", "replace", "kafka-1")
-	d.awaitOutput("1501500", "exec", "kafka-3", "--", "sh", "-c", kcat+"-C -e -q | jq -s add")
+	d.awaitOutput("1501500", "exec", "peer-2", "--", "sh", "-c", kcat+"-C -e -q | jq -s add")
 }
 
 func TestKeptCassandra(t *testing.T) {
 	d := startDev(t)
-	two := strings.NewReplacer("size: 3", "size: 2", "keepAtLeast: 3", "keepAtLeast: 2")
-	d.launchGuests(emulated(t, two.Replace(javaRecipe(t, "cassandra", d.subnet.Gateway())), ownImage(t, "", "java")))
+	guest, peer := splitPool(javaRecipe(t, "cassandra", d.subnet.Gateway()), "cassandra", 1)
+	d.launchGuests(emulated(t, guest+peer, ownImage(t, "", "java"), "cassandra"))
+	d.awaitOutput("2", "exec", "peer-1", "--", "sh", "-c", "nodetool status | grep -c ^UN")
 	cql := func(want string, statements ...string) {
-		d.awaitOutput(want, append([]string{"exec", "--timeout", "4m", "cassandra-2", "--", "cassandra-java", "Cql"}, statements...)...)
+		d.awaitOutput(want, append([]string{"exec", "--timeout", "4m", "peer-1", "--", "cassandra-java", "Cql"}, statements...)...)
 	}
 	writes := []string{
 		"CREATE KEYSPACE IF NOT EXISTS k WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
@@ -63,25 +69,35 @@ func TestKeptCassandra(t *testing.T) {
 func TestKeptHadoop(t *testing.T) {
 	h := startHadoop(t)
 	h.oneWorker()
-	h.launchGuests(emulated(t, h.text, ownImage(t, "", "java")))
-	h.prints(hadoopMaster, "seq 1000 | "+hdfs+"-put - /numbers", "")
+	h.launchGuests(emulated(t, h.text, ownImage(t, "", "java"), "hadoop-master"))
+	const worker = hadoopWorkers + "-1"
+	h.prints(worker, "seq 1000 | "+hdfs+"-put - /numbers", "")
 	h.replaceGuest("hadoop-master", "machine", "replace", hadoopMaster)
-	h.prints(hadoopMaster, hdfs+"-cat /numbers | jq -s add", "500500")
-	h.wordCount()
+	h.prints(worker, hdfs+"-cat /numbers | jq -s add", "500500")
+	h.wordCount(worker)
 }
 
-// TestKeptSpark has HDFS in containers.
 func TestKeptSpark(t *testing.T) {
 	h := startHadoop(t)
 	h.oneWorker()
-	h.launchGuests(h.text + "---\n" + emulated(t, smallSpark(t, h.subnet.Gateway()), ownImage(t, "", "java")))
+	h.launchGuests(h.text + "---\n" + emulated(t, smallSpark(t, h.subnet.Gateway()), ownImage(t, "", "java"), "spark-master"))
 	h.replaceGuest("spark-master", "machine", "replace", "spark-master-1")
 	h.prints("spark-master-1", "journalctl -u spark-master", "Trying to recover worker")
 	h.sparkSums()
 }
 
-// emulated puts a manifest's pools on small virtual machines, and gives them the time that emulation needs.
-func emulated(t *testing.T, manifest string, image poolImage) string {
+// splitPool divides a recipe's pool of three into the documents of one machine and of a pool "peer".
+func splitPool(manifest, pool string, others int) (guest, peers string) {
+	part := func(name string, size int) string {
+		return strings.NewReplacer("metadata: {name: "+pool, "metadata: {name: "+name, "{{ .Pool.Name }}", pool,
+			"size: 3", fmt.Sprintf("size: %d\n  roles: [member]", size), "keepAtLeast: 3", "keepAtLeast: 1",
+			"from: [self]", `from: ["role:member"]`, "from: [network]", `from: ["role:member"]`).Replace(manifest)
+	}
+	return part(pool, 1) + "---\n", part("peer", others)
+}
+
+// emulated puts some of a manifest's pools on small virtual machines, and gives all the time that emulation needs.
+func emulated(t *testing.T, manifest string, image poolImage, pools ...string) string {
 	type object = map[string]any
 	var documents []string
 	// A JVM starts sooner if it verifies no classes.
@@ -92,13 +108,16 @@ func emulated(t *testing.T, manifest string, image poolImage) string {
 			t.Fatal(err)
 		}
 		if spec := document["spec"].(object); document["kind"] == "Pool" {
-			spec["provider"], spec["image"] = "vms", image
-			for field, values := range map[string]object{
-				"hardware": {"cpus": 1, "memoryMib": 2048, "diskGib": 4},
-				"safety":   {"silentAfter": "20m", "bootDeadline": "20m", "convergeDeadline": "40m"},
-				"rollout":  {"deadline": "40m"},
-				"ntp":      {"maxOffset": "2s"},
-			} {
+			fields := map[string]object{
+				"safety":  {"silentAfter": "20m", "bootDeadline": "20m", "convergeDeadline": "40m"},
+				"rollout": {"deadline": "40m"},
+				"ntp":     {"maxOffset": "2s"},
+			}
+			if slices.Contains(pools, document["metadata"].(object)["name"].(string)) {
+				spec["provider"], spec["image"] = "vms", image
+				fields["hardware"] = object{"cpus": 1, "memoryMib": 2048, "diskGib": 4}
+			}
+			for field, values := range fields {
 				if spec[field] == nil {
 					spec[field] = object{}
 				}
