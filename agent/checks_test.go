@@ -58,6 +58,17 @@ func TestSlowChecks(t *testing.T) {
 	})
 }
 
+func TestChecksLeaveTheFirstRunAloneUnlessItHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		began := time.Now()
+		repeat(ctx, nil, checkedEvery, func() bool { cancel(); return true })
+		if waited := time.Since(began); waited != provenEvery {
+			t.Errorf("the first checks ran after %s", waited)
+		}
+	})
+}
+
 func TestProofOfCheck(t *testing.T) {
 	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	s := &desired.State{Machine: &agentv1.MachineComponent{Name: "zk-1"}}

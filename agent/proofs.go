@@ -156,7 +156,8 @@ func (p *proofs) run(ctx context.Context) error {
 
 // repeat calls prove when woken and at intervals, which are shorter while it returns false.
 func repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
-	timer := time.NewTimer(every)
+	// The end of the first run wakes it. Earlier checks would only fail and retry, which slows that run on a small machine.
+	timer := time.NewTimer(provenEvery)
 	defer timer.Stop()
 	var since time.Time // start of the current failure
 	for {
