@@ -279,13 +279,13 @@ func (d *dev) waitReady(pool string, n int) {
 // time from the machines, so they slow down as the wait grows.
 func (d *dev) eventually(what string, within time.Duration, f func() error) {
 	d.t.Helper()
-	deadline := time.Now().Add(within)
-	for pause := 100 * time.Millisecond; ; pause = min(pause*5/4, 1500*time.Millisecond) {
+	start := time.Now()
+	for pause := 100 * time.Millisecond; ; pause = min(pause*5/4, max(1500*time.Millisecond, time.Since(start)/30)) {
 		err := f()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if time.Since(start) > within {
 			d.t.Fatalf("not so within %s: %s: %v", within, what, err)
 		}
 		select {
