@@ -13,7 +13,7 @@ GOARCH   := $(shell go env GOARCH)
 TAGS     :=
 BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
-TOOL     := go tool -modfile=$(CURDIR)/tools/go.mod
+TOOL     := $(CURDIR)/tools/pinned
 
 # Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them. The linker drops debugging
 # information from all of them, and the compiler needs a sixth less time without it.
@@ -127,8 +127,8 @@ lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor,
 	tools/shellcheck
 	go vet -tags machine,long,openstack,power ./...
 	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,power ./...
-	cd client/terraform && go vet ./... && $(LAZY) $$(cd ../.. && $(TOOL) -n staticcheck) ./...
-	cd tools && go vet ./mutate && go tool staticcheck ./mutate
+	cd client/terraform && go vet ./... && $(LAZY) $(TOOL) staticcheck ./...
+	cd tools && go vet ./mutate && $(TOOL) staticcheck ./mutate
 	@tools/generated-is-current
 
 # Bundling removes the checkers from node_modules, so it goes first.
@@ -260,7 +260,7 @@ test-collector: ## Test traces with a real OpenTelemetry Collector (long)
 .PHONY: test-libvirt
 test-libvirt: ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
 	@tools/prerequisites long
-	cd server/provider/libvirt && go vet -tags machine . && $(LAZY) $$(cd $(CURDIR) && $(TOOL) -n staticcheck) -tags machine .
+	cd server/provider/libvirt && go vet -tags machine . && $(LAZY) $(TOOL) staticcheck -tags machine .
 	go test -C server/provider/libvirt -count=1 -tags machine -timeout 40m .
 
 .PHONY: simulate

@@ -3,7 +3,7 @@
 
 # tests ARGUMENT... shows each test as it ends, and what it logged if it fails. A test that times out cleans nothing up, so the limit is
 # twice that of a part.
-tests() { go tool -modfile=tools/go.mod gotestsum --format "${FORMAT:-testname}" -- -vet=off -count=1 -timeout 80m "$@"; }
+tests() { tools/pinned gotestsum --format "${FORMAT:-testname}" -- -vet=off -count=1 -timeout 80m "$@"; }
 
 # named VERB prints the arguments that the parts give to a verb.
 named() { grep '^[a-z]' tools/long/parts | grep -oP "\b$1 \K[^;]+" | tr ' ' '\n'; }

@@ -131,7 +131,7 @@ func generate(root, plugin, parameter string, files []string, all []*descriptorp
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command("go", "tool", plugin)
+	cmd := exec.Command("./pinned", plugin)
 	cmd.Dir = filepath.Join(root, "tools")
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(in), os.Stderr
 	out, err := cmd.Output()

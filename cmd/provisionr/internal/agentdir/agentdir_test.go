@@ -32,7 +32,7 @@ func TestAgentHasTheServersVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("GOCACHE", strings.TrimSpace(string(goCache)))
-	t.Setenv("GOFLAGS", "-buildvcs=false")
+	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -buildvcs=false")
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	var log strings.Builder
 	in := installation{bin: t.TempDir(), source: t.TempDir(), module: debug.Module{Path: "example.test/m", Version: "(devel)"}, log: &log}
