@@ -35,7 +35,7 @@ func host13(t *testing.T) string {
 	t.Helper()
 	tree, err := archive.Open(archive.Config{}).Build(t.Context(), rootFileSystems, rootfs.Recipe{Release: rootfs.Releases()[2], Packages: []string{
 		"mmdebstrap", "debian-archive-keyring", "nftables", "iproute2", "iputils-ping", "bind9-dnsutils", "openssh-client", "ca-certificates", "curl", "procps",
-		"qemu-system-x86", "qemu-utils", "xorriso", "e2fsprogs",
+		"qemu-system-x86", "qemu-utils", "xorriso", "e2fsprogs", "grub-pc-bin",
 	}})
 	if err != nil {
 		t.Fatal(err)
