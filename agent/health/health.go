@@ -124,7 +124,10 @@ func (x *Examiner) command(ctx context.Context, command []string, within time.Du
 		}
 		return false, strings.TrimSuffix(fmt.Sprintf("exit %d: %s", r.Exit, output), ": "), r.Exit
 	}
-	if output == "" {
+	switch {
+	case output == "" && expect != "":
+		output = "nothing on standard output"
+	case output == "":
 		output = "exit 0"
 	}
 	return strings.Contains(string(r.Stdout), expect), output, 0

@@ -62,6 +62,7 @@ func TestQuestions(t *testing.T) {
 		{&agentv1.Check{Command: []string{"good"}, Expect: "first"}, true, "Mode: leader"},
 		{&agentv1.Check{Command: []string{"good"}, Expect: "follower"}, false, "Mode: leader"},
 		{&agentv1.Check{Command: []string{"silent"}}, true, "exit 0"},
+		{&agentv1.Check{Command: []string{"silent"}, Expect: "true"}, false, "nothing on standard output"},
 		{&agentv1.Check{Command: []string{"bad"}}, false, "exit 3: no quorum"},
 		{&agentv1.Check{Command: []string{"missing"}}, false, "cannot run missing: not in the script of the test"},
 		{&agentv1.Check{Tcp: uint32(port)}, true, fmt.Sprintf("127.0.0.1:%d takes connections", port)},
