@@ -31,6 +31,10 @@ type Set map[string]string
 func (s Set) Add(name, value string) {
 	label := labelPrefix + name + "]"
 	texts := strings.Split(value, "\n")
+	for _, line := range texts {
+		// A parser of NAME=VALUE quotes a line of base64 without its padding.
+		texts = append(texts, strings.TrimRight(line, "= \r"))
+	}
 	if whole := strings.TrimSpace(value); len(whole) >= minEncoded && len(whole) <= maxEncoded {
 		texts = append(texts, encodings(whole)...)
 	}

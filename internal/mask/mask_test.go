@@ -12,6 +12,7 @@ func example() Set {
 	s.Add("short", "hunter2\n")
 	s.Add("long", "hunter2 & it's \"more\"")
 	s.Add("key", "{\n  line one\r\n  line two\n}")
+	s.Add("padded", "c2VjcmV0cw==\n")
 	s.Add("word", "word")
 	return s
 }
@@ -26,6 +27,7 @@ func TestReplace(t *testing.T) {
 		`hunter2 & it'"'"'s "more"`:     "[secret long]",
 		"hunter2+%26+it%27s+%22more%22": "[secret long]",
 		"{\nline one\nline two}":        "{\n[secret key]\n[secret key]}",
+		`no "c2VjcmV0cw"`:               `no "[secret padded]"`,
 		"aHVudGVyMgo=":                  "[secret short]",
 		"word [secret word]":            "[secret word] [secret word]",
 	} {
