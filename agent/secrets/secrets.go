@@ -101,17 +101,18 @@ func (r referred) Secret(ctx context.Context, name string) ([]byte, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return value, err
 	}
-	if err := r.get(ctx); err != nil {
+	if err := r.get(ctx, ref); err != nil {
 		return nil, err
 	}
 	return r.host.ReadFile(file(ref))
 }
 
-// get fetches all values that are missing in one call.
-func (r referred) get(ctx context.Context) error {
+// get fetches all values that are missing in one call. One that was never set has revision 0 and fails the call, so it is asked for
+// only where it is needed.
+func (r referred) get(ctx context.Context, needed *agentv1.SecretRef) error {
 	var missing []*agentv1.SecretRef
 	for _, ref := range r.refs {
-		if _, err := r.host.ReadFile(file(ref)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := r.host.ReadFile(file(ref)); errors.Is(err, fs.ErrNotExist) && (ref.GetRevision() > 0 || ref == needed) {
 			missing = append(missing, ref)
 		}
 	}

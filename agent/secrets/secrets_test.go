@@ -38,6 +38,9 @@ func (s *server) fetch(_ context.Context, refs []*agentv1.SecretRef) ([][]byte, 
 	}
 	var values [][]byte
 	for _, r := range refs {
+		if r.Revision == 0 {
+			return nil, errs.New(errs.NotFound, "%s is not set", r.Name)
+		}
 		values = append(values, []byte(strings.Repeat(r.Name, int(r.Revision))))
 	}
 	if s.short {
@@ -114,6 +117,14 @@ func files(t *testing.T, dir string) (names []string) {
 		t.Errorf("%v, %v", info, err)
 	}
 	return names
+}
+
+func TestUnsetSecretFailsOnlyWhatUsesIt(t *testing.T) {
+	s, d := secrets.New(&host.Host{Root: t.TempDir()}, new(server).fetch), state(ref("a", 1), ref("b", 0), ref("c", 0))
+	get(t, s, d, "a", "a")
+	if _, err := s.For(d).Secret(t.Context(), "c"); err == nil || !strings.Contains(err.Error(), "c is not set") {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestPruneOfNothing(t *testing.T) {
