@@ -113,6 +113,8 @@ type entry struct {
 	at   time.Duration
 	// own means that the unit wrote it, and not systemd.
 	own bool
+	// alert means that it has one of the two highest priorities of syslog(3).
+	alert bool
 }
 
 // journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)). On a busy machine a process may
@@ -125,17 +127,18 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
 	starter := fmt.Sprint(run.Starter)
 	r, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: append(options,
-		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,_PID,_SYSTEMD_UNIT",
+		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,PRIORITY,_PID,_SYSTEMD_UNIT",
 		"_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter,
 	)})
 	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
 	masks := m.host.Masks()
 	for line := range bytes.Lines(r.Stdout) {
 		var e struct {
-			Message json.RawMessage `json:"MESSAGE"`
-			PID     string          `json:"_PID"`
-			Unit    string          `json:"_SYSTEMD_UNIT"`
-			Micros  int64           `json:"__MONOTONIC_TIMESTAMP,string"`
+			Message  json.RawMessage `json:"MESSAGE"`
+			Priority string          `json:"PRIORITY"`
+			PID      string          `json:"_PID"`
+			Unit     string          `json:"_SYSTEMD_UNIT"`
+			Micros   int64           `json:"__MONOTONIC_TIMESTAMP,string"`
 		}
 		err := json.Unmarshal(line, &e)
 		if reusedID := e.PID == starter && e.Unit != "" && e.Unit != run.ID; err != nil || reusedID {
@@ -149,7 +152,7 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 		}
 		for part := range strings.Lines(masks.Replace(text)) {
 			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
-				entries = append(entries, entry{part, time.Duration(e.Micros) * time.Microsecond, e.PID != "1"})
+				entries = append(entries, entry{part, time.Duration(e.Micros) * time.Microsecond, e.PID != "1", e.Priority == "0" || e.Priority == "1"})
 			}
 		}
 	}
@@ -175,15 +178,21 @@ var (
 
 // cause picks the line that best says why a run ended: the program's own words if it left any, else systemd's result.
 func cause(entries []entry, run host.Detail) string {
-	var lines []string
+	var lines, alerts []string
 	for _, e := range entries {
 		if e.own && entries[len(entries)-1].at-e.at <= lastWords {
 			lines = append(lines, e.text)
+			if e.alert {
+				alerts = append(alerts, e.text)
+			}
 		}
 	}
 	killed := run.Result == "oom-kill" || run.Result == "signal" || run.Result == "timeout" || run.Result == "watchdog"
 	if len(lines) == 0 || killed {
 		return result(run)
+	}
+	if len(alerts) > 0 {
+		return statement(alerts)
 	}
 	if i := complaint(lines); i >= 0 {
 		return statement(lines[i:])

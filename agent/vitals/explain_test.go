@@ -34,13 +34,15 @@ func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 			"exit-code", "Reading the configuration file, at line 4: >>> 'maxmemroy 1': Bad directive",
 		},
 		{"syntax error in:", "exit-code", "syntax error in:"},
+		{"No such file: help.txt\n<1>No server name configured\n<1>exiting due to fatal errors", "exit-code", "No server name configured"},
 		{"INFO listening", "exit-code", "exited with status 1"},
 		{"", "exit-code", "exited with status 1"},
 		{"GET /a: not found", "oom-kill", "killed by the OOM killer"},
 	} {
 		entries := []entry{{text: "error: long ago", own: true}}
 		for line := range strings.Lines(c.output) {
-			entries = append(entries, entry{strings.TrimSuffix(line, "\n"), time.Hour, true})
+			text, alert := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "<1>")
+			entries = append(entries, entry{text, time.Hour, true, alert})
 		}
 		entries = append(entries, entry{text: "app.service: Failed with an error.", at: time.Hour})
 		if got := cause(entries, host.Detail{Result: c.result, Status: 1}); got != c.want {
