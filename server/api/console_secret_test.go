@@ -20,6 +20,7 @@ func TestConsoleSetsASecretAndNeverShowsIt(t *testing.T) {
 		}
 	}
 	c.tab(browser, "/secrets/set?name=Key").shows("at most 63 lower-case letters")
+	creates := c.tab(browser, address)
 	after(c.tab(browser, address).shows("secret key is created").press("value=+s3cret"), "1 secret", " s3cret")
 
 	c.commit(c.poolWith("db", "files: [{path: /etc/key, secret: key}]"))
@@ -35,7 +36,11 @@ func TestConsoleSetsASecretAndNeverShowsIt(t *testing.T) {
 	asViewer.browser = c.web(c.cert(pki.User, "viewer"))
 	after(asViewer.press("value=s3cret"), "Forbidden", " s3cret")
 
+	replaces := c.tab(browser, address)
 	for range 2 {
 		after(form.press("lines=s3cret%0D%0Aend%0D%0A"), "key 2", "s3cret\nend\n")
+	}
+	for _, outdated := range []tab{creates, replaces} {
+		after(outdated.press("value=s3cret"), "has changed since the form was shown", "s3cret\nend\n")
 	}
 }

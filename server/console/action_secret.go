@@ -6,7 +6,10 @@ import (
 	"regexp"
 	"strings"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/etag"
 	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -37,13 +40,14 @@ func proposeSecret(ctx context.Context, r *request) (*proposal, error) {
 	form.Button, form.Pinned = "Set secret", map[string]any{"name": name}
 	form.Fields = []field{
 		{Name: "value", Label: "Value", Type: "password", Help: "It is stored encrypted, and never shown again."},
-		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key or a certificate. They are visible here."},
+		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key or a certificate. They are visible here, and a final line break is kept."},
 	}
 	form.Effects = []string{"secret " + name + " is created, and pools that wait for it get it"}
 	for _, secret := range list.GetSecrets() {
 		if nameOf(secret) == name {
 			form.Losses = []string{fmt.Sprintf("the present value, revision %d, is replaced", secret.GetRevision())}
 			form.Effects = effectsOfSecret(secret)
+			form.Pinned["shown"] = etag.Of(secret.GetMetadata().GetVersion())
 		}
 	}
 	return form, nil
@@ -68,7 +72,17 @@ func setSecret(ctx context.Context, r *request) (*page, error) {
 	if (value == "") == (lines == "") {
 		return nil, errs.New(errs.Invalid, "fill in exactly one of the two fields")
 	}
+	// The form replaces only the value that it named.
+	condition := metadata.Pairs("If-None-Match", "*")
+	if shown := r.PostFormValue("shown"); shown != "" {
+		condition = metadata.Pairs("If-Match", shown)
+	}
+	ctx = metadata.NewIncomingContext(ctx, condition)
 	set, err := r.secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: name, Value: []byte(value + lines), RequestId: r.requestID()})
+	if errs.Is(err, errs.Stale) {
+		return nil, errs.New(errs.Conflict, "secret %s has changed since the form was shown, so nothing was set", name).
+			WithHint("to replace that value too, enter yours again")
+	}
 	var stopped []string
 	for _, rollout := range set.GetRollouts() {
 		if state := rollout.GetState(); state == "paused" || state == "halted" {

@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -50,6 +49,8 @@ type execView struct {
 	Skipped string
 	Run     *execution.Report
 	Groups  paged[execution.Group]
+	// Running leads to the commands of this session that can still be stopped.
+	Running []link
 }
 
 // execPage shows the form and the results of the command that the address names. Only a POST runs one.
@@ -67,7 +68,7 @@ func execPage(list machineLister) handler {
 		if r.Method == http.MethodPost {
 			id, err := r.submitCommand(ctx, t)
 			if err == nil {
-				return done(v.Path+"?"+url.Values{"run": {id}}.Encode(), ""), nil
+				return done(r.commandKey(id).Address, ""), nil
 			}
 			v.Command, v.Timeout = unixLines(r.PostFormValue("command")), r.PostFormValue("timeout")
 			p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
@@ -76,6 +77,9 @@ func execPage(list machineLister) handler {
 		}
 		if v.Run != nil && v.Run.Running {
 			p.Refresh = refresh{Seconds: 1} // It reads only this server's memory.
+		}
+		for address, req := range r.commands.Running(r.session.Who(), r.session.Credential) {
+			v.Running = append(v.Running, link{Text: text.Clip(req.GetCommand()[2], 80), URL: address})
 		}
 		if p.Command = command("exec --group", t.name, "--", "uptime"); v.Command != "" {
 			p.Command = command("exec --group", "--timeout", v.Timeout, t.name, "--", "sh", "-c", v.Command)
@@ -124,7 +128,7 @@ func (t *execTarget) pinned() string { return digest(append([]string{t.selector}
 
 // commandKey is the name under which a form's command is kept. Nobody but the caller has access to it, and only at this address.
 func (r *request) commandKey(id string) execution.Key {
-	return execution.Key{User: r.session.Who(), ID: fmt.Sprintf("%q %q %q", r.session.Credential, r.URL.Path, id)}
+	return execution.Key{User: r.session.Who(), Credential: r.session.Credential, Address: r.URL.EscapedPath() + "?run=" + url.QueryEscape(id)}
 }
 
 // submitCommand starts or stops the form's command, and returns its ID. A form that is sent again starts nothing.

@@ -225,11 +225,15 @@ func TestTheNumberOfCommandsIsBounded(t *testing.T) {
 		_, first := run("ann", 1)
 		w, _ := run("ann", 8)
 		expect(t, w, errs.Exhausted.HTTPStatus(), "you are running 8 others")
+		expect(t, w, errs.Exhausted.HTTPStatus(), first)
 		run("bob", 8)
 		run("cy", 8)
 		_, others := run("dee", 8)
 		w, _ = run("eve", 1)
 		expect(t, w, errs.Exhausted.HTTPStatus(), "is running 32 others")
+		if strings.Contains(w.Body.String(), "Still running") {
+			t.Error("the form lists the commands of others")
+		}
 		close(release)
 		synctest.Wait()
 		_, last := run("ann", 32)

@@ -6,6 +6,7 @@ package execution
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -23,8 +24,8 @@ const (
 	kept = time.Hour
 )
 
-// Key identifies a run among those of a user.
-type Key struct{ User, ID string }
+// Key identifies a run by who started it, with which credential, and the address of its page.
+type Key struct{ User, Credential, Address string }
 
 // Store holds the latest runs. The zero value is ready, and its methods may be called concurrently.
 type Store struct {
@@ -37,6 +38,19 @@ func (s *Store) Find(key Key) *Run {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.find(key)
+}
+
+// Running yields the address and the request of each run that a user has started with a credential, until it ends.
+func (s *Store) Running(user, credential string) iter.Seq2[string, *provisionrv1.ExecRequest] {
+	return func(yield func(string, *provisionrv1.ExecRequest) bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, r := range s.runs {
+			if r.key.User == user && r.key.Credential == credential && !r.ended() && !yield(r.key.Address, r.request) {
+				return
+			}
+		}
+	}
 }
 
 func (s *Store) find(key Key) *Run {
@@ -83,14 +97,15 @@ func (s *Store) makeRoom(user string) error {
 			running++
 		}
 	}
-	const hint = "wait for one to end, or use provisionr exec"
 	switch {
 	case running >= maxOwn:
-		return errs.New(errs.Exhausted, "cannot run the command: you are running %d others in this console", maxOwn).WithHint(hint)
+		return errs.New(errs.Exhausted, "cannot run the command: you are running %d others in this console", maxOwn).
+			WithHint("stop one, or wait for it to end")
 	case len(s.runs) < maxRuns:
 		return nil
 	case len(ended) == 0:
-		return errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).WithHint(hint)
+		return errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).
+			WithHint("wait for one to end, or use provisionr exec")
 	}
 	dropped := slices.MaxFunc(ended, func(a, b *Run) int { return held[a.key.User] - held[b.key.User] })
 	s.runs = slices.DeleteFunc(s.runs, func(r *Run) bool { return r == dropped })
