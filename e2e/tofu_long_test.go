@@ -42,9 +42,10 @@ func liveWith(t *testing.T, script string, args ...string) {
 	}
 	f.importsEverything()
 	f.repairsDrift()
+	f.outdatedPlanLosesNothing()
 	f.leavesUnmanagedPartsAlone()
 	f.reportsFailures()
-	f.run(0, "destroy -auto-approve", "5 destroyed")
+	f.run(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
 	if zones := f.pv("get", "zones"); strings.Contains(zones, "shop") {
 		t.Errorf("left after destroy:\n%s", zones)
 	}
@@ -74,6 +75,16 @@ func (f *tofu) repairsDrift() {
 	f.run(0, planChanges)
 }
 
+func (f *tofu) outdatedPlanLosesNothing() {
+	f.config = strings.Replace(f.config, `"prod"`, `"test"`, 1)
+	f.run(0, "plan -out saved")
+	f.pv("scale", "web", "3")
+	f.waitReady("web", 3)
+	f.run(1, "apply saved", "has changed since the plan", "machine web-3 is deleted")
+	f.run(0, applyChanges, "size = 3 -> 2")
+	f.waitReady("web", 2)
+}
+
 func (f *tofu) leavesUnmanagedPartsAlone() {
 	f.config = strings.NewReplacer("size = var.size", `safety { silent_after = "120s" }`, "= 60", "= 90",
 		`provider "provisionr" {}`, fmt.Sprintf("provider \"provisionr\" {\nservers = [%q]\nca = file(%q)\ntoken = %q\n}",
@@ -88,8 +99,11 @@ func (f *tofu) reportsFailures() {
 	f.run(1, planChanges, "Unsupported argument")
 	f.config = strings.Replace(good, `"120s"`, `"soon"`, 1)
 	f.run(1, planChanges, "spec.safety.silent_after")
+	f.config = strings.NewReplacer(`name   = "web"`, `name = "other"`, `content = "Managed by OpenTofu\n"`, `secret = "motd"`).Replace(good)
+	f.run(2, planChanges, "Effects on pool web", "secret motd does not exist yet")
 	f.config = strings.Replace(good, "/etc/motd", "/etc/passwd/below", 1)
 	f.run(1, applyChanges, "is not ready", "provisionr rollout status web")
+	f.run(0, planChanges, "The rollout of pool web is halted")
 }
 
 // run checks the exit code of a command, and that it prints the texts, however it wraps and aligns them.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/hashicorp/terraform-plugin-framework/path"
@@ -17,7 +16,6 @@ import (
 	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/origin"
-	"github.com/provisionr/provisionr/internal/plantext"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -87,36 +85,6 @@ func (r *object) ValidateConfig(_ context.Context, req resource.ValidateConfigRe
 	}
 }
 
-// ModifyPlan shows what an update would cost. To OpenTofu it is "in place" even if it replaces every machine.
-func (r *object) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
-	if req.State.Raw.IsNull() || req.Plan.Raw.IsNull() || req.Plan.Raw.Equal(req.State.Raw) {
-		return
-	}
-	effects, err := r.effects(ctx, req.Config.Raw)
-	if err != nil {
-		// The update may depend on something that the same run creates.
-		effects = []string{"They cannot be predicted: " + err.Error()}
-	}
-	if len(effects) > 0 {
-		resp.Diagnostics.AddWarning("Effects on "+r.kind()+" "+nameOf(req.State.Raw), strings.Join(effects, "\n"))
-	}
-}
-
-func (r *object) effects(ctx context.Context, config tftypes.Value) (effects []string, err error) {
-	if !config.IsFullyKnown() {
-		return nil, errors.New("some values are not known until apply")
-	}
-	o, err := r.updated(ctx, config)
-	if err != nil {
-		return nil, err
-	}
-	plan, err := r.api.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
-	for _, c := range plan.GetChanges() {
-		effects = append(effects, plantext.Fold(slices.Concat(c.Errors, c.Losses, c.Machines, c.Moves, c.Effects, c.Interrupts, c.Warnings))...)
-	}
-	return effects, err
-}
-
 // updated returns the object to apply over an existing one. A zone keeps its records.
 func (r *object) updated(ctx context.Context, v tftypes.Value) (*provisionrv1.Object, error) {
 	o, err := r.parse(v)
@@ -170,6 +138,9 @@ func (r *object) Update(ctx context.Context, req resource.UpdateRequest, resp *r
 func (r *object) update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) (generation uint64) {
 	o, err := r.updated(ctx, req.Plan.Raw)
 	if err == nil {
+		err = r.refuseUnplannedLosses(ctx, req.State.Raw, o)
+	}
+	if err == nil {
 		generation, err = r.apply(ctx, o)
 	}
 	if !failed(&resp.Diagnostics, "Cannot update the "+r.kind(), err) {
@@ -179,12 +150,19 @@ func (r *object) update(ctx context.Context, req resource.UpdateRequest, resp *r
 }
 
 func (r *object) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
+	r.read(ctx, req, resp)
+}
+
+// read returns the object, or nil if it is gone or cannot be read.
+func (r *object) read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) *provisionrv1.Object {
 	live, err := r.get(ctx, r.api, nameOf(req.State.Raw))
 	if errs.Is(err, errs.NotFound) || spec.Metadata(live).GetDeleted() != nil {
 		resp.State.RemoveResource(ctx)
 	} else if !failed(&resp.Diagnostics, "Cannot read the "+r.kind(), err) {
 		resp.State.Raw = r.refresh(req.State.Raw, live)
+		return live
 	}
+	return nil
 }
 
 func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes.Value {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
@@ -76,9 +77,16 @@ func (r *poolResource) finish(ctx context.Context, generation uint64, state *tfs
 }
 
 func (r *poolResource) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
-	if r.object.Read(ctx, req, resp); !resp.Diagnostics.HasError() && !resp.State.Raw.IsNull() {
-		r.listMachines(ctx, &resp.State, &resp.Diagnostics)
+	pool := r.read(ctx, req, resp).GetPool()
+	if pool == nil {
+		return
 	}
+	// The configuration matches what is stored, so OpenTofu itself would only say that there is nothing to do.
+	if why, name := pool.GetRollout().GetHalted(), nameOf(req.State.Raw); why != "" {
+		resp.Diagnostics.AddWarning("The rollout of pool "+name+" is halted",
+			why+"\n\nCorrect the configuration, or see `provisionr rollout status "+name+"`.")
+	}
+	r.listMachines(ctx, &resp.State, &resp.Diagnostics)
 }
 
 // Delete waits for the machines to go, because the pool's network and zone cannot be deleted before.
@@ -96,8 +104,11 @@ func (r *poolResource) Delete(ctx context.Context, req resource.DeleteRequest, r
 func proven(ctx context.Context, rollouts provisionrv1.RolloutServiceClient, pool *provisionrv1.Pool, generation uint64) (bool, error) {
 	name, current := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
 	refuse := func(why string, f *provisionrv1.SlotFailure) error {
-		if f.GetFailure() != nil {
-			why = findings.Headline(f.GetSlot(), f.GetFailure()) + "\n\n" + why
+		if !strings.Contains(why, findings.Line(f.GetFailure())) {
+			why += "\n\n" + findings.Headline(f.GetSlot(), f.GetFailure())
+		}
+		for _, line := range f.GetFailure().GetEvidence() {
+			why += "\n  " + line
 		}
 		return errs.New(errs.Conflict, "%s", why).WithHint("see `provisionr rollout status %s`", name)
 	}
