@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -73,7 +74,7 @@ func (r *object) refuseUnplannedLosses(ctx context.Context, prior tftypes.Value,
 	switch {
 	case errs.Is(err, errs.NotFound):
 		return nil
-	case err != nil || as[members](r.refresh(prior, live))["spec"].Equal(as[members](prior)["spec"]):
+	case err != nil || reflect.DeepEqual(r.writtenSpec(r.refresh(prior, live)), r.writtenSpec(prior)):
 		return err
 	}
 	c, err := r.plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})

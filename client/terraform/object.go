@@ -49,6 +49,10 @@ func (r *object) Schema(_ context.Context, _ resource.SchemaRequest, resp *resou
 	resp.Schema.Blocks["spec"] = block(part(r.empty, "spec").Descriptor(), false, "The desired state, as in a manifest.")
 }
 
+func (r *object) writtenSpec(v tftypes.Value) map[string]any {
+	return written(part(r.empty, "spec").Descriptor(), as[members](v)["spec"])
+}
+
 var wordBoundary = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 
 // parse turns a resource's value into an object, with the defaults and checks of a manifest.
@@ -56,7 +60,7 @@ func (r *object) parse(v tftypes.Value) (*provisionrv1.Object, error) {
 	manifest, err := json.Marshal(map[string]any{
 		"apiVersion": spec.APIVersion, "kind": spec.KindOf(r.empty),
 		"metadata": written(part(r.empty, "metadata").Descriptor(), v),
-		"spec":     written(part(r.empty, "spec").Descriptor(), as[members](v)["spec"]),
+		"spec":     r.writtenSpec(v),
 	})
 	if err != nil {
 		return nil, err
