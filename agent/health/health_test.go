@@ -41,7 +41,7 @@ func TestQuestions(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		_, _ = io.WriteString(w, "status: green\n")
+		_, _ = io.WriteString(w, "{ beans: [ {\nstatus: green\n  } ]\n}\n")
 	}))
 	defer server.Close()
 	port := netip.MustParseAddrPort(server.Listener.Addr().String()).Port()

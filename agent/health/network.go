@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,8 +67,12 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	if err != nil {
 		return false, reason(err)
 	}
-	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, text.LastLine(string(body)))
+	last := text.LastLine(closingLines.ReplaceAllString(string(body), ""))
+	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, last)
 }
+
+// closingLines end indented JSON, and say nothing.
+var closingLines = regexp.MustCompile(`\n[\s\]}]*$`)
 
 // reason describes a connection error without the local port, which differs each time.
 func reason(err error) string {
