@@ -34,7 +34,9 @@ func liveWith(t *testing.T, script string, args ...string) {
 	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
 	f.run(0, "init -plugin-dir "+plugins)
 
-	f.run(2, planChanges, "5 to add")
+	lacking := *f
+	lacking.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`, "zone = provisionr_zone.shop.name", "").Replace(f.config)
+	lacking.run(2, planChanges, "5 to add", "secret motd does not exist yet")
 	f.run(0, applyChanges, "web-2.shop.internal")
 	f.run(0, planChanges)
 	if pool := f.pv("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
@@ -99,8 +101,8 @@ func (f *tofu) reportsFailures() {
 	f.run(1, planChanges, "Unsupported argument")
 	f.config = strings.Replace(good, `"120s"`, `"soon"`, 1)
 	f.run(1, planChanges, "spec.safety.silent_after")
-	f.config = strings.NewReplacer(`name   = "web"`, `name = "other"`, `content = "Managed by OpenTofu\n"`, `secret = "motd"`).Replace(good)
-	f.run(2, planChanges, "Effects on pool web", "secret motd does not exist yet")
+	f.config = strings.Replace(good, `name   = "web"`, `name = "other"`, 1)
+	f.run(2, planChanges, "Effects on pool web")
 	f.config = strings.Replace(good, "/etc/motd", "/etc/passwd/below", 1)
 	f.run(1, applyChanges, "is not ready", "provisionr rollout status web")
 	f.run(0, planChanges, "The rollout of pool web is halted")
