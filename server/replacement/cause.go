@@ -62,7 +62,16 @@ func (d *decision) compare() {
 	}
 	made := d.Old.GetSpec()
 	atTheData := d.isHolder() && d.row.GetDisksWith().GetProvider() == made.GetProvider()
-	d.Recovers = atTheData && !state.Served(d.Old) && leavesDisks(made, d.nextSpec()) && !d.keepsOtherDisks()
+	d.Recovers = atTheData && !state.Served(d.Old) && leavesDisks(made, d.nextSpec()) && !d.keepsOtherDisks() && !d.madeRenumbered()
+}
+
+// madeRenumbered reports whether a machine has not been launched, and its own generation wants the slot's data on other disks. A move must
+// not lift that block.
+func (d *decision) madeRenumbered() bool {
+	if d.Old.GetStatus().GetLaunch() != nil || d.Old.GetSpec().GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration() {
+		return false
+	}
+	return Decide(d.s, Slot{Pool: d.s.PoolAt(d.newest, d.Old.GetSpec().GetPoolGeneration()), Index: d.Index, New: d.Old}).Block.Ambiguous()
 }
 
 // otherSpec returns why a machine in the right place does not match its pool, or "". Settings left to the provider match every machine,
