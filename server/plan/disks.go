@@ -44,6 +44,27 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *p
 		}
 		o.describeSize(d, say, c)
 	}
+	if o.stays && state.FallsBack(pool) {
+		r.describeFallback(pool, o, soon, say, c)
+	}
+}
+
+// describeFallback names outdated disks at another provider of a pool that falls back. A slot without a machine may go to any of them.
+func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, say sayer, c *provisionrv1.Change) {
+	home := replacement.Data(r.After, o.slot)
+	if !home.GetReleased() || home.GetProvider() == o.To.GetProvider() {
+		return
+	}
+	for _, mount := range home.GetDisks() {
+		d := replacement.Disk{Number: mount.GetNumber(), Path: mount.GetPath()}
+		mayReturn := func(p *provisionrv1.Pool) bool {
+			return state.FallsBack(p) && state.Names(p, home.GetProvider()) && slices.Contains(state.KeptDisks(p.GetSpec().GetHardware()), d.Number)
+		}
+		if mayReturn(pool) && (soon || !mayReturn(r.Before.Pool(c.Name))) {
+			say(&c.Losses, "the next machine of SLOTS gets the outdated kept %s back if it is launched at %s: see `provisionr audit cloud %[2]s`",
+				d, home.GetProvider())
+		}
+	}
 }
 
 // losesLabel reports whether a pool looks for another label on a disk, as it does by default with another path.
