@@ -46,7 +46,7 @@ func TestWhatIsApprovedHappens(t *testing.T) {
 		after := c.observe()
 		r := review{changes: changes, before: before, after: after, seen: seen}
 		if r.all(); len(r.faults) > 0 {
-			t.Fatalf("pair %d of seed %d:\n%s\n\nthe plan: %v\n\nthe manifest (-before +after):\n%s",
+			t.Errorf("pair %d of seed %d:\n%s\n\nthe plan: %v\n\nthe manifest (-before +after):\n%s",
 				done+1, *seed, strings.Join(r.faults, "\n"), changes, gocmp.Diff(was.String(), is.String()))
 		}
 		was, before = is, after
@@ -250,7 +250,7 @@ func (r *review) files(was, is *machine) {
 
 var (
 	// specFields are the fields of a spec behind those of the desired state that have other names.
-	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp"}
+	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp", "structuredVariables": "variables"}
 	// effects are the words for the fields that other objects can change.
 	effects = map[string]string{"firewall": "firewall rule", "zones": "for names in", "ntpServers": "new settings", "httpProxy": "new settings", "vpn": "new settings"}
 	// undone are the fields whose entries are taken off a machine when they leave its desired state, with a word for them.
@@ -278,6 +278,7 @@ func (r *review) items(was, is *machine) {
 			return strings.Contains(f.Path+f.Before+f.After, name)
 		})
 		own = own || i.field == "serviceNames" && len(r.field(is, "roles"))+len(r.field(is, "aliases"))+len(r.field(is, "certificates")) > 0
+		own = own || i.field == "serviceAuthorities" && len(r.field(is, "certificates")) > 0
 		// Each timer is compiled into two units.
 		own = own || i.field == "services" && strings.HasPrefix(name, "timer-") && len(r.field(is, "timers")) > 0
 		// A pool's own time sources hide and reveal those of its network.
