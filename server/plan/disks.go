@@ -60,7 +60,14 @@ func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, s
 		mayReturn := func(p *provisionrv1.Pool) bool {
 			return state.FallsBack(p) && state.Names(p, home.GetProvider()) && slices.Contains(state.KeptDisks(p.GetSpec().GetHardware()), d.Number)
 		}
-		if mayReturn(pool) && (soon || !mayReturn(r.Before.Pool(c.Name))) {
+		if !mayReturn(pool) {
+			continue
+		}
+		changes := !mayReturn(r.Before.Pool(c.Name))
+		if changes {
+			r.lose(DiskReturned, c.Name, fmt.Sprint(o.slot, d))
+		}
+		if soon || changes {
 			say(&c.Losses, "the next machine of SLOTS gets the outdated kept %s back if it is launched at %s: see `provisionr audit cloud %[2]s`",
 				d, home.GetProvider())
 		}
