@@ -40,7 +40,7 @@ func proposeSecret(ctx context.Context, r *request) (*proposal, error) {
 	form.Button, form.Pinned = "Set secret", map[string]any{"name": name}
 	form.Fields = []field{
 		{Name: "value", Label: "Value", Type: "password", Help: "It is stored encrypted, and never shown again."},
-		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key or a certificate. They are visible here, and a final line break is kept."},
+		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key. They are visible here, and a final line break is kept."},
 	}
 	form.Effects = []string{"secret " + name + " is created, and pools that wait for it get it"}
 	for _, secret := range list.GetSecrets() {
