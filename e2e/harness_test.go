@@ -289,7 +289,7 @@ func (d *dev) eventually(what string, within time.Duration, f func() error) {
 			d.t.Fatalf("not so within %s: %s: %v", within, what, err)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(min(pause, within-time.Since(start)+1500*time.Millisecond)):
 		case <-d.t.Context().Done():
 			d.t.Fatal(d.t.Context().Err())
 		}

@@ -83,7 +83,7 @@ func TestKeptSpark(t *testing.T) {
 	h.launchGuests(h.text + "---\n" + emulated(t, smallSpark(t, h.subnet.Gateway()), ownImage(t, "", "java"), "spark-master"))
 	h.replaceGuest("spark-master", "machine", "replace", "spark-master-1")
 	h.prints("spark-master-1", "journalctl -u spark-master", "Trying to recover worker")
-	h.sparkSums()
+	h.sparkSums("spark-worker-1")
 }
 
 // splitPool divides a recipe's pool of three into the documents of one machine and of a pool "peer".

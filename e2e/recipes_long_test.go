@@ -68,7 +68,7 @@ func TestRecipeSpark(t *testing.T) {
 	h := startHadoop(t)
 	h.oneWorker()
 	h.applyRecipe(h.text + "---\n" + smallSpark(t, h.subnet.Gateway()))
-	h.sparkSums()
+	h.sparkSums("spark-master-1")
 }
 
 func smallSpark(t *testing.T, gateway string) string {
@@ -76,9 +76,9 @@ func smallSpark(t *testing.T, gateway string) string {
 }
 
 // sparkSums runs a job that writes to HDFS and reads the result.
-func (h *hadoop) sparkSums() {
+func (h *hadoop) sparkSums(driver string) {
 	h.prints(hadoopMaster, hdfs+"-mkdir -p /user/spark; "+hdfs+"-chown spark /user/spark", "")
-	h.prints("spark-worker-1", "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
+	h.prints(driver, "runuser -u spark -- spark-java org.apache.spark.deploy.SparkSubmit --class Sum "+
 		"--conf spark.executor.extraJavaOptions=-XX:TieredStopAtLevel=1 /opt/spark/jars/test-client.jar numbers", "sum 5050 on spark://")
 	h.prints(hadoopMaster, hdfs+"-cat '/user/spark/numbers/part-*' | jq -s add", "5050")
 }

@@ -34,6 +34,7 @@ func liveWith(t *testing.T, script string, args ...string) {
 	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
 	f.run(0, "init -plugin-dir "+plugins)
 
+	f.run(2, planChanges, "5 to add")
 	lacking := *f
 	lacking.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`, "zone = provisionr_zone.shop.name", "").Replace(f.config)
 	lacking.run(2, planChanges, "5 to add", "secret motd does not exist yet")
