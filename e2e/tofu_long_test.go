@@ -17,16 +17,16 @@ type tofu struct {
 	program, config string
 }
 
-func TestOpenTofu(t *testing.T)  { liveWith(t, "tools/tofu") }
-func TestTerraform(t *testing.T) { liveWith(t, "tools/conda-forge", "terraform", "terraform=1.15.5") }
+func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", "opentofu=1.11.5") }
+func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
 
-// liveWith takes the example through its life with the program that a script finds, against a server with simulated machines.
-func liveWith(t *testing.T, script string, args ...string) {
-	find := exec.Command(filepath.Join(repo, script), args...)
+// liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
+func liveWith(t *testing.T, name, pkg string) {
+	find := exec.Command(filepath.Join(repo, "tools/conda-forge"), name, pkg)
 	find.Stderr = t.Output()
 	program, err := find.Output()
 	if err != nil {
-		t.Fatalf("%s: %v", script, err)
+		t.Fatalf("%s: %v", name, err)
 	}
 	plugins := t.TempDir()
 	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
