@@ -32,8 +32,9 @@ func (s Set) Add(name, value string) {
 	label := labelPrefix + name + "]"
 	texts := strings.Split(value, "\n")
 	for _, line := range texts {
-		// A parser of NAME=VALUE quotes a line of base64 without its padding.
-		texts = append(texts, strings.TrimRight(line, "= \r"))
+		if line = strings.TrimSpace(line); isBase64(line) {
+			texts = append(texts, strings.TrimRight(line, "=")) // A parser of NAME=VALUE quotes it without its padding.
+		}
 	}
 	if whole := strings.TrimSpace(value); len(whole) >= minEncoded && len(whole) <= maxEncoded {
 		texts = append(texts, encodings(whole)...)
@@ -44,6 +45,13 @@ func (s Set) Add(name, value string) {
 			s[text] = label
 		}
 	}
+}
+
+// isBase64 tells base64, in either alphabet, from a setting without a value, such as VERBOSE=, whose name is no secret.
+func isBase64(line string) bool {
+	_, err := base64.StdEncoding.DecodeString(strings.NewReplacer("-", "+", "_", "/").Replace(line))
+	mixedCase := line != strings.ToUpper(line) && line != strings.ToLower(line)
+	return strings.HasSuffix(line, "==") || err == nil && mixedCase
 }
 
 func encodings(value string) []string {

@@ -12,7 +12,7 @@ func example() Set {
 	s.Add("short", "hunter2\n")
 	s.Add("long", "hunter2 & it's \"more\"")
 	s.Add("key", "{\n  line one\r\n  line two\n}")
-	s.Add("padded", "c2VjcmV0cw==\n")
+	s.Add("padded", "c2VjcmV0cw==\nc2Vjcm_0c3M=\nVERBOSE=\nDebug=")
 	s.Add("word", "word")
 	return s
 }
@@ -28,6 +28,7 @@ func TestReplace(t *testing.T) {
 		"hunter2+%26+it%27s+%22more%22": "[secret long]",
 		"{\nline one\nline two}":        "{\n[secret key]\n[secret key]}",
 		`no "c2VjcmV0cw"`:               `no "[secret padded]"`,
+		"VERBOSE Debug c2Vjcm_0c3M":     "VERBOSE Debug [secret padded]",
 		"aHVudGVyMgo=":                  "[secret short]",
 		"word [secret word]":            "[secret word] [secret word]",
 	} {
