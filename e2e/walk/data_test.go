@@ -66,10 +66,13 @@ func (w *walk) slot(name string) *slot {
 func (w *walk) write(m *machine) {
 	m.served = true
 	for _, d := range m.disks {
+		v := w.slot(m.slot).volumes[d.label]
+		if d.writtenOff == m && v.mayBeOutdated && w.holder(m.slot) == m && !slices.Contains(w.machines, v.by) {
+			d.writtenOff = nil // Its replacement was called off.
+		}
 		if d.writtenOff == m || !m.hasMounted(d) {
 			continue
 		}
-		v := w.slot(m.slot).volumes[d.label]
 		if d.stamp != v.stamp {
 			w.checkLoss(m, d, v)
 			if v.by != m && v.on != nil {

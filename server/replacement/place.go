@@ -106,7 +106,11 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	if holder == nil && NeedsNewest(s, pool, s.PoolAt(pool, state.Wanted(pool, nil)), index) {
 		return nil
 	}
-	return Successor(s, pool, index)
+	next := Successor(s, pool, index)
+	if made := holder.GetSpec(); next == nil && keepsAny(made.GetHardware()) && holder.GetStatus().GetLaunch() == nil {
+		return foreseen(made, By(s, holder).Set, state.Wanted(pool, holder)) // It has no disks yet, but does not wait for the waves.
+	}
+	return next
 }
 
 // Successor returns, as if it served already, the machine that a slot is about to get with the generation that it has now, or nil.
