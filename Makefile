@@ -240,7 +240,7 @@ test-faults: test-prerequisites build ## Check that three servers stay lineariza
 
 .PHONY: test-api
 test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and a generated Python client (long)
-	go test -count=1 -tags long -timeout 60m -run TestOpenAPI ./server/api
+	go test -count=1 -v -tags long -timeout 60m -run TestOpenAPI ./server/api
 
 .PHONY: test-s3
 test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed or micromamba on the PATH)

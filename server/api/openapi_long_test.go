@@ -24,6 +24,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/audit"
 	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/signin"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -72,6 +73,7 @@ func newSandbox(t *testing.T) *sandbox {
 	t.Cleanup(func() { trail.Close() })
 	trail.Append(&provisionrv1.AuditRecord{Method: "Apply"})
 	s.config.AuditTrail, s.config.LogLevel = trail, new(slog.LevelVar)
+	s.config.SignInLink = signin.New(signin.Config{Door: s.config.Door, Log: s.cluster, State: s.store.Read}).CreateLink
 	api, err := New(s.config)
 	s.ok(err)
 	s.handler = api.Handler()
@@ -155,6 +157,7 @@ func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
 		"sequences":  "--exclude-tag Manifest --phases stateful",
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newSandbox(t)
 			s.conditional = name == "conditions"
 			s.run("schemathesis run " + s.address + "/openapi.yaml --suppress-health-check all --phases examples,coverage,fuzzing " + selection + " " + *schemathesisFlags)
