@@ -56,6 +56,8 @@ type Units interface {
 	Inspect(ctx context.Context, name string) (Detail, error)
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error
+	// StopAlone does not pass the stop on to the units that require this one, or are part of it.
+	StopAlone(ctx context.Context, name string) error
 	// Restart also lifts the unit's start limit.
 	Restart(ctx context.Context, name string) error
 	// ResetFailed only lifts that limit.

@@ -202,6 +202,13 @@ func (s *Systemd) Stop(ctx context.Context, name string) error {
 	return s.job(ctx, "stop", name, (*dbus.Conn).StopUnitContext)
 }
 
+// StopAlone implements Units.
+func (s *Systemd) StopAlone(ctx context.Context, name string) error {
+	return s.job(ctx, "stop", name, func(conn *dbus.Conn, ctx context.Context, name, _ string, done chan<- string) (int, error) {
+		return conn.StopUnitContext(ctx, name, "ignore-dependencies", done)
+	})
+}
+
 // Restart implements Units.
 func (s *Systemd) Restart(ctx context.Context, name string) error {
 	s.ResetFailed(ctx, name)

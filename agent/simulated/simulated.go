@@ -193,6 +193,7 @@ func (none) Inspect(context.Context, string) (host.Detail, error) {
 	return host.Detail{}, unsupported("ask for a unit")
 }
 func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
+func (none) StopAlone(context.Context, string) error       { return unsupported("stop a unit") }
 func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }
 func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }
 func (none) Reload(context.Context, string) error          { return unsupported("reload a unit") }

@@ -112,7 +112,19 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 	if err := s.saveTrial(); err != nil {
 		return err
 	}
+	if s.trial.RestartOwed && !status.Serves {
+		s.endRestarts(ctx)
+	}
 	return s.apply(ctx, !status.Serves)
+}
+
+// endRestarts keeps systemd from starting the unit while its files are restored. Such a run may have read either version, so it would be
+// interrupted again. That is all that a failure here costs.
+func (s *service) endRestarts(ctx context.Context) {
+	if u, err := s.host.Units.Unit(ctx, s.want.Name); err == nil && u.Changing() {
+		_ = s.host.Units.StopAlone(ctx, s.want.Name)
+		s.host.Units.ResetFailed(ctx, s.want.Name)
+	}
 }
 
 // restore puts the accepted files back, also after a crash of the agent or a change by hand.

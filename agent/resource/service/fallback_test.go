@@ -248,3 +248,15 @@ func TestUnitThatCameBackByItselfIsNotRestarted(t *testing.T) {
 	r.rejects("restart web")
 	r.rejects("")
 }
+
+func TestSystemdStartsNoRunWhileFilesAreRestored(t *testing.T) {
+	r := servingPicky(t)
+	r.monitor = r.state().Monitor(&r.host)
+	r.files("/etc/site", "a", "/etc/port", "81")
+	r.succeeds("restart web")
+	r.edit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts = "activating", "auto-restart", 2 })
+	if _, err := r.monitor.Look(t.Context(), "web.service"); err != nil {
+		t.Fatal(err)
+	}
+	r.rejects("stop web, start web")
+}

@@ -79,6 +79,9 @@ func (u *Units) Stop(_ context.Context, name string) error {
 	return u.change("stop", name, func(unit *host.Detail) { unit.Active, unit.Sub = "inactive", "dead" })
 }
 
+// StopAlone implements host.Units. These units pass no job on.
+func (u *Units) StopAlone(ctx context.Context, name string) error { return u.Stop(ctx, name) }
+
 // Restart implements host.Units.
 func (u *Units) Restart(_ context.Context, name string) error {
 	return u.change("restart", name, u.activate)
