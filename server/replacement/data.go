@@ -130,15 +130,11 @@ func setAfter(used uint32, copied bool) uint32 {
 }
 
 // MovedFrom returns the machine that last served a machine's slot, if its data was copied from there and has not served since.
-func MovedFrom(s *state.Snapshot, m *provisionrv1.Machine) (last *provisionrv1.Machine) {
+func MovedFrom(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Machine {
 	if s.Slot(m.GetSpec().GetSlot()).GetDisksWith().GetProvider() != m.GetSpec().GetProvider() {
 		return nil
 	}
-	for other := range s.MachinesAt(m.GetSpec().GetPool(), m.GetSpec().GetIndex()) {
-		if state.Served(other) && (last == nil || other.GetMetadata().GetCreated().AsTime().After(last.GetMetadata().GetCreated().AsTime())) {
-			last = other
-		}
-	}
+	last := latest(s.MachinesAt(m.GetSpec().GetPool(), m.GetSpec().GetIndex()), state.Served)
 	reachable := state.DisksOf(last) != nil && !last.GetStatus().GetLost() && s.Provider(last.GetSpec().GetProvider()) != nil
 	if !reachable || !Copies(s, last.GetSpec(), m.GetSpec()) {
 		return nil

@@ -1,6 +1,7 @@
 package replacement
 
 import (
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -29,13 +30,34 @@ func (d *decision) nextProvider() string {
 	}
 	if state.FallsBack(d.Pool) {
 		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
-		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider()} {
+		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider(), d.begunAt()} {
 			if state.Names(d.Pool, provider) {
 				return provider
 			}
 		}
 	}
 	return state.ProviderFor(d.Pool, d.Index)
+}
+
+// begunAt returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its services may have
+// written to them, although nothing ties the slot there yet.
+func (d *decision) begunAt() string {
+	cameUp := func(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != nil }
+	last := latest(d.s.MachinesAt(d.Pool.GetMetadata().GetName(), d.Index), cameUp)
+	if state.Served(last) || d.s.FeatureLevel() < state.LevelMounts {
+		return ""
+	}
+	return state.DisksOf(last).GetProvider()
+}
+
+// latest returns the youngest of the machines that match, or nil.
+func latest(machines iter.Seq[*provisionrv1.Machine], matches func(*provisionrv1.Machine) bool) (last *provisionrv1.Machine) {
+	for m := range machines {
+		if matches(m) && (last == nil || m.GetMetadata().GetCreated().AsTime().After(last.GetMetadata().GetCreated().AsTime())) {
+			last = m
+		}
+	}
+	return last
 }
 
 // TiedTo returns the provider at which a slot's kept disks hold it, or "" if it has none at one that the pool names.
