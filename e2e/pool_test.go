@@ -165,8 +165,10 @@ func (d *dev) fails(t *testing.T) {
 func (d *dev) proven(pool string) {
 	d.t.Helper()
 	d.eventually("every proof of "+pool+" holds", time.Minute, func() error {
-		_, err := d.try("verify", pool)
-		return err
+		if table, err := d.try("verify", pool); err != nil {
+			return fmt.Errorf("%w\n%s", err, table)
+		}
+		return nil
 	})
 	var matrix any
 	if err := json.Unmarshal([]byte(d.pv("verify", pool, "-o", "json")), &matrix); err != nil {
