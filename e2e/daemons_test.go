@@ -38,8 +38,9 @@ type daemon struct {
 	Confirm      string
 }
 
-// markPattern matches the marks of configurations. They are numbers, because some daemons can repeat nothing else.
-var markPattern = regexp.MustCompile(`99900\d\d`)
+// markPattern matches the marks of configurations. They are numbers, because some daemons can repeat nothing else, and whole
+// words, because answers also have random tokens.
+var markPattern = regexp.MustCompile(`\b99900\d\d\b`)
 
 // TestDaemons takes daemons that no example uses through good and rejected changes, undo and reboots, while a client uses them.
 func TestDaemons(t *testing.T) {
