@@ -121,7 +121,7 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	lines := <-tail
 	if err != nil {
 		return errs.New(errs.Unavailable, "cannot build root file system: mmdebstrap: %w: %s", errors.Join(err, ctx.Err()), strings.Join(lines, "; ")).
-			WithHint("are the apt sources of the host reachable?")
+			WithHint("are the apt sources of the host reachable, and do they have all packages that they list?")
 	}
 	if err := finish(dir, b.Recipe, b.Sources); err != nil {
 		return fmt.Errorf("cannot finish root file system: %w", err)
