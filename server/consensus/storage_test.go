@@ -2,7 +2,6 @@ package consensus_test
 
 import (
 	"bytes"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,50 +12,40 @@ import (
 	"github.com/provisionr/provisionr/server/consensus"
 )
 
-// damage overwrites bytes in the middle of the first file that matches.
-func damage(t *testing.T, dir, pattern string, offset int64) string {
+// damage overwrites bytes in every file that matches: there may be two snapshots, and only the newer one is read.
+func damage(t *testing.T, dir, pattern string, offset int) {
 	t.Helper()
-	var path string
-	if err := filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
-		if match, _ := filepath.Match(pattern, filepath.Base(p)); match && err == nil && !d.IsDir() && path == "" {
-			path = p
-		}
-		return nil
-	}); err != nil || path == "" {
+	paths, err := filepath.Glob(filepath.Join(dir, pattern))
+	if len(paths) == 0 {
 		t.Fatalf("no file %s in %s: %v", pattern, dir, err)
 	}
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if pattern == "log.db" {
-		// Wherever an entry names its caller; some of the places are free pages by now.
+	for _, path := range paths {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(path, bytes.ReplaceAll(data, []byte("tester"), []byte("tEster")), 0o600); err != nil {
+		if pattern == "log.db" {
+			// Wherever an entry names its caller; some of the places are free pages by now.
+			data = bytes.ReplaceAll(data, []byte("tester"), []byte("tEster"))
+		} else {
+			copy(data[offset:], "DAMAGE")
+		}
+		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return path
 	}
-	if _, err := f.WriteAt([]byte("DAMAGE"), offset); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 func TestDamagedFilesAreRefused(t *testing.T) {
 	small := func(c *consensus.Config) { c.SnapshotThreshold, c.SnapshotInterval = 4, 20*time.Millisecond }
 	for name, test := range map[string]struct {
 		pattern  string
-		offset   int64
+		offset   int
 		snapshot bool
 	}{
 		"log":           {"log.db", 0, false},
-		"snapshot":      {"state.bin", 40, true},
-		"snapshot meta": {"meta.json", 0, true},
+		"snapshot":      {"snapshots/*/state.bin", 40, true},
+		"snapshot meta": {"snapshots/*/meta.json", 0, true},
 		"votes":         {"votes.db", 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
