@@ -11,6 +11,7 @@ import (
 	"io"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -32,7 +33,7 @@ func (s Set) Add(name, value string) {
 	label := labelPrefix + name + "]"
 	texts := strings.Split(value, "\n")
 	for _, line := range texts {
-		if line = strings.TrimSpace(line); isBase64(line) {
+		if line = strings.TrimSpace(line); strings.HasSuffix(line, "=") && !isEmptySetting(line) {
 			texts = append(texts, strings.TrimRight(line, "=")) // A parser of NAME=VALUE quotes it without its padding.
 		}
 	}
@@ -47,11 +48,12 @@ func (s Set) Add(name, value string) {
 	}
 }
 
-// isBase64 tells base64, in either alphabet, from a setting without a value, such as VERBOSE=, whose name is no secret.
-func isBase64(line string) bool {
-	_, err := base64.StdEncoding.DecodeString(strings.NewReplacer("-", "+", "_", "/").Replace(line))
-	mixedCase := line != strings.ToUpper(line) && line != strings.ToLower(line)
-	return strings.HasSuffix(line, "==") || err == nil && mixedCase
+var wordsAndEquals = regexp.MustCompile(`^([A-Za-z]{1,14}[_. -]+)*[A-Za-z]{0,14}=$`)
+
+// isEmptySetting reports whether a line is like VERBOSE=, whose name is no secret. In doubt it is a secret with padding.
+func isEmptySetting(line string) bool {
+	couldBeBase64 := len(line)%4 == 0 && line != strings.ToUpper(line) && line != strings.ToLower(line)
+	return wordsAndEquals.MatchString(line) && !couldBeBase64
 }
 
 func encodings(value string) []string {

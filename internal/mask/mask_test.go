@@ -12,7 +12,7 @@ func example() Set {
 	s.Add("short", "hunter2\n")
 	s.Add("long", "hunter2 & it's \"more\"")
 	s.Add("key", "{\n  line one\r\n  line two\n}")
-	s.Add("padded", "c2VjcmV0cw==\nc2Vjcm_0c3M=\nVERBOSE=\nDebug=")
+	s.Add("padded", "c2VjcmV0cw==\nc2Vjcm_0c3M=\nVERBOSE=\nDebug=\nLOG_LEVEL=\nONSWG4TFORZXG4Y=\npa55word=")
 	s.Add("word", "word")
 	return s
 }
@@ -29,6 +29,8 @@ func TestReplace(t *testing.T) {
 		"{\nline one\nline two}":        "{\n[secret key]\n[secret key]}",
 		`no "c2VjcmV0cw"`:               `no "[secret padded]"`,
 		"VERBOSE Debug c2Vjcm_0c3M":     "VERBOSE Debug [secret padded]",
+		"LOG_LEVEL ONSWG4TFORZXG4Y":     "LOG_LEVEL [secret padded]",
+		"pa55word":                      "[secret padded]",
 		"aHVudGVyMgo=":                  "[secret short]",
 		"word [secret word]":            "[secret word] [secret word]",
 	} {
