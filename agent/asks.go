@@ -105,7 +105,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 			case <-life.Done():
 			}
 		}()
-		if err := next(life); err != nil && life.Err() == nil { // A reboot ends the agent before its job.
+		if err := next(life); err != nil && !errors.Is(err, context.Canceled) { // A reboot ends the agent before its job.
 			a.config.Logger.Error("cannot handle a server's request", "error", err)
 		}
 	}
