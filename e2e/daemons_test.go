@@ -93,7 +93,7 @@ func (row daemon) try(t *testing.T, d *dev) {
 		}
 		bad := func() { r.reject(row.manifest(way, nextMark(), row.Typo), way, row.Says) }
 		r.step(t, way+" good", good)
-		r.step(t, way+" rejected", bad)
+		r.step(t, way+" rejected", func() { r.withDependent(row.Unit, bad) })
 		if way == "restart" {
 			r.step(t, "workflow in the halt", r.runWorkflow)
 		}

@@ -101,6 +101,14 @@ func (r *trial) reject(manifest, way, complaint string) {
 	r.judge(r.answer, announced)
 }
 
+// withDependent checks that a step leaves a unit running which stops with the named one, and which the pool would not start again.
+func (r *trial) withDependent(unit string, step func()) {
+	slot := r.machine.Spec.Slot
+	r.pv("exec", slot, "--", "systemd-run", "--unit=dependent", "-p", "PartOf="+unit, "-p", "StartLimitIntervalSec=0", "sleep", "infinity")
+	step()
+	r.pv("exec", slot, "--", "sh", "-ec", "systemctl is-active dependent; systemctl stop dependent")
+}
+
 // runWorkflow takes the machine through a wave that changes nothing.
 func (r *trial) runWorkflow() {
 	const workflow = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: %s},
