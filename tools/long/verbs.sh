@@ -23,9 +23,12 @@ booted_rest() { machine ./e2e -skip "$(named booted | pattern)"; }
 # raced PACKAGE... runs unit tests at full depth under the race detector.
 raced() { CGO_ENABLED=1 FORMAT=pkgname tests -race -p 1 "$@"; }
 
-# raced_rest does so for the packages that no part names.
+# unraced PACKAGE... is for sequential code, on which the detector would only spend ten times as long.
+unraced() { FORMAT=pkgname tests "$@"; }
+
+# raced_rest is raced for the packages that no part names.
 raced_rest() {
 	local rest
-	mapfile -t rest < <(go list ./... | grep -vxF "$(named raced | xargs go list)")
+	mapfile -t rest < <(go list ./... | grep -vxF "$(named '(un)?raced' | xargs go list)")
 	raced "${rest[@]}"
 }
