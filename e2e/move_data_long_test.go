@@ -26,7 +26,8 @@ kind: Pool
 metadata: {name: db}
 spec:
   size: 1
-  provider: PLACE
+  provider: %s
+  image: {url: %q, sha256: %q}
   os: {distribution: debian, release: "12"}
   hardware: {cpus: 1, memoryMib: 768, diskGib: 8, disks: [{sizeGib: 1, keep: true}]}
   filesystems: [{path: /srv/postgres, disk: 1}]
@@ -56,8 +57,9 @@ func TestPostgresMovesWithItsDisk(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
 	d.pv("apply", "-f", d.manifest(d.second.Fill(fmt.Sprintf(qemuPlace, "east", 0)+"---"+fmt.Sprintf(qemuPlace, "west", 128))), "--yes")
+	image := ownImage(t, "", "postgres")
 	apply := func(place string) {
-		d.pv("apply", "-f", d.manifest(strings.Replace(movingDatabase, "PLACE", place, 1)), "--yes", "--timeout", "40m")
+		d.pv("apply", "-f", d.manifest(fmt.Sprintf(movingDatabase, place, image.URL, image.Sha256)), "--yes", "--timeout", "40m")
 		d.waitReady("db", 1)
 	}
 	sql := func(query string) string { return strings.TrimSpace(d.pv(psql("db-1", query)...)) }
