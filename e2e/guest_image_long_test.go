@@ -40,7 +40,7 @@ type poolImage struct{ URL, Sha256 string }
 
 // ownImage makes an image for the provider qemu with scripts of testdata/lookalikes. It boots by itself, with these kernel arguments.
 func ownImage(t testing.TB, arguments string, scripts ...string) poolImage {
-	const quickToEmulate = " mitigations=off no5lvl noxsave clearcpuid=smap,smep,erms"
+	const quickToEmulate = " mitigations=off norandmaps no5lvl noxsave clearcpuid=smap,smep,erms"
 	disk, path := lookalikeDisk(t, append([]string{"partitioned"}, scripts...)...), filepath.Join(t.TempDir(), "image.qcow2")
 	output(t, "testdata/lookalikes/bootable", disk.Path, path, arguments+quickToEmulate)
 	sum := strings.Fields(output(t, "sha256sum", path))[0]

@@ -111,7 +111,7 @@ func (d *dev) start() {
 	}
 	defer log.Close()
 	d.cmd = exec.Command(cmp.Or(d.server, binary("provisionr")), d.args...)
-	d.cmd.Env = d.env()
+	d.cmd.Env = append(d.env(), "PATH="+filepath.Join(repo, "e2e", "testdata", "emulator")+":"+os.Getenv("PATH"))
 	d.cmd.Stdout, d.cmd.Stderr = log, log
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := d.cmd.Start(); err != nil {

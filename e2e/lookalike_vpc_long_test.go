@@ -124,7 +124,7 @@ func (v *vpc) boot(disk image.Image, instance ec2test.Instance) *metadataService
 	// It is always emulated: on some hosts /dev/kvm opens, and no kernel starts with it.
 	v.run("qemu-system-x86_64", "-nodefaults", "-display", "none", "-serial", "stdio", "-machine", "q35", "-accel", "tcg",
 		"-m", "1024", "-uuid", uuid, "-smbios", "type=1,manufacturer=Amazon EC2,serial="+uuid, "-device", "virtio-rng-pci",
-		"-kernel", disk.Kernel, "-append", disk.Append+" mitigations=off systemd.journald.forward_to_console=1",
+		"-kernel", disk.Kernel, "-append", disk.Append+" mitigations=off norandmaps systemd.journald.forward_to_console=1",
 		"-drive", "if=none,id=root,cache=unsafe,file="+overlay, "-device", "nvme,drive=root,serial=root",
 		"-netdev", "tap,id=net,script=no,downscript=no,ifname=guest", "-device", "virtio-net-pci,netdev=net,romfile=,mac="+guestMAC)
 	return service
