@@ -199,7 +199,7 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 	// With --no-new-privs, QEMU cannot regain root after dropping it. setpriv(1) is part of the essential package util-linux.
 	cmd := exec.CommandContext(ctx, "setpriv", append([]string{"--no-new-privs", "--", "qemu-system-x86_64"}, m.arguments(string(help))...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.Dir, &out, &out
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // It must be the QEMU whose help was read.
 	// A session of its own: no signal of the server's terminal reaches the machine.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(dir.Fd())}
 	cmd.WaitDelay = time.Second
