@@ -97,6 +97,15 @@ func TestConditions(t *testing.T) {
 	}
 }
 
+func TestWaitsOutlastAReboot(t *testing.T) {
+	for minSize, want := range map[uint32]string{1: "", 2: "pool web is progressing: web-2 is rebooting"} {
+		s := newScene(&provisionrv1.PoolSpec{MinSize: &minSize}, &status{Phase: ready}, &status{Phase: ready, Reboot: &provisionrv1.Reboot{}})
+		if got, final := new(poolview.Statuses).Await(s.Read(), s.pool, 1); got != want || final {
+			t.Errorf("with minSize %d: got %q, final %t, want %q", minSize, got, final, want)
+		}
+	}
+}
+
 // TestBudgetExamples follows the examples in the comment of Budget.
 func TestBudgetExamples(t *testing.T) {
 	up, turn := func() *status { return &status{Phase: ready} }, &provisionrv1.Turn{}

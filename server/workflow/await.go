@@ -41,8 +41,11 @@ func (t target) ids(s *state.Snapshot) []string {
 func (t target) unready(x *executor) string {
 	s := x.Store.Read()
 	if t.pool == "" {
-		if status := s.Machine(t.machine).GetStatus(); status.GetPhase() != provisionrv1.Phase_PHASE_READY {
+		switch status := s.Machine(t.machine).GetStatus(); {
+		case status.GetPhase() != provisionrv1.Phase_PHASE_READY:
 			return joinReasons(state.PhaseName(status.GetPhase()), status.GetReason())
+		case status.GetReboot() != nil:
+			return "rebooting"
 		}
 		return ""
 	}

@@ -154,7 +154,7 @@ func generationProven(p *provisionrv1.Pool, now scene) bool {
 		// Until an upgrade has raised the feature level, servers record no proven generation.
 		proven := cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())
 		behind := s.GetPhase() == provisionrv1.Phase_PHASE_READY && proven < generation
-		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || behind) {
+		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || s.GetReboot() != nil || behind) {
 			return false
 		}
 	}
