@@ -58,9 +58,19 @@ func (st *Statuses) Await(s *state.Snapshot, p *provisionrv1.Pool, generation ui
 	case outcome.GetEndedBy() != 0:
 		return outcome.GetMessage(), true
 	case status.GetState() == StateReady:
-		return "", false
+		return rebooting(s, p), false
 	case outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_HALTED:
 		return outcome.GetMessage(), true
 	}
 	return fmt.Sprintf("pool %s is %s: %s", p.GetMetadata().GetName(), status.GetState(), status.GetMessage()), false
+}
+
+// rebooting names a machine that is ready only by the proofs of its last boot, or returns "".
+func rebooting(s *state.Snapshot, p *provisionrv1.Pool) string {
+	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
+		if status := m.GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetReboot() != nil {
+			return m.GetSpec().GetSlot() + " is rebooting"
+		}
+	}
+	return ""
 }

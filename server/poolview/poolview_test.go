@@ -98,11 +98,9 @@ func TestConditions(t *testing.T) {
 }
 
 func TestWaitsOutlastAReboot(t *testing.T) {
-	for minSize, want := range map[uint32]string{1: "", 2: "pool web is progressing: web-2 is rebooting"} {
-		s := newScene(&provisionrv1.PoolSpec{MinSize: &minSize}, &status{Phase: ready}, &status{Phase: ready, Reboot: &provisionrv1.Reboot{}})
-		if got, final := new(poolview.Statuses).Await(s.Read(), s.pool, 1); got != want || final {
-			t.Errorf("with minSize %d: got %q, final %t, want %q", minSize, got, final, want)
-		}
+	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready}, &status{Phase: ready, Reboot: &provisionrv1.Reboot{}})
+	if got, final := new(poolview.Statuses).Await(s.Read(), s.pool, 1); got != "web-2 is rebooting" || final {
+		t.Errorf("got %q, final %t, want to wait for web-2", got, final)
 	}
 }
 

@@ -60,8 +60,6 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 		status.State, status.Message = StateReady, cmp.Or(c.down, cmp.Or(accountFaults(v.snapshot, p)...), c.remark(p))
 		if why := v.Health(); why != "" && v.UpToDate > 0 {
 			status.State, status.Message = StateDegraded, why
-		} else if v.UpToDate-c.rebooting < int(least) {
-			status.State = StateProgressing
 		}
 	}
 	return status
@@ -113,8 +111,8 @@ type census struct {
 }
 
 // counts are the numbers of a census. held counts the ready machines that have not been given the current generation, and free the
-// slots that need a machine. rebooting counts the members that are up to date only by the proofs of their last boot.
-type counts struct{ machines, heirs, held, free, rebooting int }
+// slots that need a machine.
+type counts struct{ machines, heirs, held, free int }
 
 // census counts the machines and the view's slots. Heirs and former holders can be blocked too, so the slots are not enough.
 func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
@@ -150,10 +148,6 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 	c.free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
 	generation := p.GetMetadata().GetGeneration()
 	status := slot.Holder.GetStatus()
-	if slot.Member && slot.UpToDate && status.GetReboot() != nil {
-		c.rebooting++
-		c.delay = cmp.Or(c.delay, slot.Name+" is rebooting")
-	}
 	if slot.Hold != nil {
 		// It is down or behind on purpose, which does not make its pool degraded.
 		if len(c.holds) < maxFailures {

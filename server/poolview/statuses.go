@@ -120,7 +120,7 @@ func (l *ledger) status(s *state.Snapshot) *provisionrv1.PoolStatus {
 		if e.stale || e.readsRuns && l.runsChanged {
 			*e = l.read(s, uint32(i), e.slot)
 		}
-		sum = counts{sum.machines + e.machines, sum.heirs + e.heirs, sum.held + e.held, sum.free + e.free, sum.rebooting + e.rebooting}
+		sum = counts{sum.machines + e.machines, sum.heirs + e.heirs, sum.held + e.held, sum.free + e.free}
 		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
 		if e.says == (topics{}) || quoted[e.says] == maxFailures {
 			continue

@@ -36,9 +36,6 @@ func randomStatus(random *rand.Rand, times int) *status {
 	if troubled() {
 		st.Agent = &provisionrv1.AgentStatus{Message: text}
 	}
-	if troubled() {
-		st.Reboot = &provisionrv1.Reboot{}
-	}
 	if troubled() && random.IntN(4) == 0 {
 		st.Hold = &provisionrv1.Hold{Reason: text}
 	}

@@ -153,8 +153,8 @@ func generationProven(p *provisionrv1.Pool, now scene) bool {
 		s := m.GetStatus()
 		// Until an upgrade has raised the feature level, servers record no proven generation.
 		proven := cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())
-		behind := s.GetPhase() == provisionrv1.Phase_PHASE_READY && proven < generation
-		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || s.GetReboot() != nil || behind) {
+		behind := s.GetPhase() == provisionrv1.Phase_PHASE_READY && (proven < generation || s.GetReboot() != nil)
+		if m.GetSpec().GetPool() == r.GetPool() && (s.GetTurn() != nil || behind) {
 			return false
 		}
 	}
