@@ -93,7 +93,12 @@ func (row daemon) try(t *testing.T, d *dev) {
 		}
 		bad := func() { r.reject(row.manifest(way, nextMark(), row.Typo), way, row.Says) }
 		r.step(t, way+" good", good)
-		r.step(t, way+" rejected", func() { r.withDependent(row.Unit, bad) })
+		// A dependent of a wrapper would be a part that still serves. That is owed a restart, which the other parts get too.
+		if testing.Short() || row.Type == "wrapper" {
+			r.step(t, way+" rejected", bad)
+		} else {
+			r.step(t, way+" rejected", func() { r.withDependent(row.Unit, bad) })
+		}
 		if way == "restart" {
 			r.step(t, "workflow in the halt", r.runWorkflow)
 		}
