@@ -288,7 +288,8 @@ func (d *dev) fullLeft(t *testing.T) {
 		{"systemctl is-active full full-talk.socket work@1", "inactive\ninactive\ninactive\n"},
 		{"date +%Z", "UTC\n"},
 		{"ls /usr/local/lib/provisionr/timers /etc/systemd/system/timer-*", "/usr/local/lib/provisionr/timers:\n"},
-		{"grep ^UMASK /etc/login.defs; cat /etc/issue.net", "UMASK\t\t022\nseeded\n"},
+		{`dpkg-query -Wf '${Conffiles}\n' | awk '$1 == "/etc/login.defs" { print $2 "  " $1; exit }' | md5sum -c`, "/etc/login.defs: OK\n"},
+		{"cat /etc/issue.net", "seeded\n"},
 	} {
 		if got := d.pv("exec", "full-1", "--", "sh", "-c", "{ "+c.command+"; } 2>/dev/null; true"); got != c.want {
 			t.Errorf("%s: %q, want %q", c.command, got, c.want)
