@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 	"github.com/provisionr/provisionr/internal/ntp"
 	"github.com/provisionr/provisionr/server/provider/host/archive"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
@@ -47,6 +48,10 @@ type vpc struct {
 // enterVPC moves the calling goroutine into a new namespace for good, and with it the sockets that it opens and the programs that it
 // starts. Other goroutines stay outside, which is how the proxy reaches the archive.
 func enterVPC(t *testing.T) *vpc {
+	// The fake's model may have to be downloaded.
+	if _, err := model.Load(); err != nil {
+		t.Fatal(err)
+	}
 	outside := output(t, "readlink", "/proc/self/ns/net")
 	runtime.LockOSThread() // Never unlocked, so the thread ends with the goroutine.
 	if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {

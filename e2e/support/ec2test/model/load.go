@@ -118,7 +118,7 @@ func moduleDir() (string, error) {
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "go", "mod", "download", "-json", modulePath+"@"+moduleVersion).Output()
 	if err != nil {
-		return "", fmt.Errorf("cannot download %s: %w", modulePath, err)
+		return "", fmt.Errorf("cannot download %s: %w: %s", modulePath, err, out)
 	}
 	var module struct{ Dir string }
 	if err := json.Unmarshal(out, &module); err != nil {
