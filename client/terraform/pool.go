@@ -135,7 +135,7 @@ func proven(ctx context.Context, rollouts provisionrv1.RolloutServiceClient, poo
 	return ready, nil
 }
 
-// await returns when done accepts the pool. It fails if done does, the pool is gone, or the resource's wait is over.
+// await returns when done accepts the pool and no machine reboots. It fails if done does, the pool is gone, or the resource's wait is over.
 func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string, done func(context.Context, *provisionrv1.Pool) (bool, error)) error {
 	wait, err := waitOf(v)
 	if err != nil || wait == 0 {
@@ -143,25 +143,25 @@ func (r *poolResource) await(ctx context.Context, v tftypes.Value, state string,
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	var pool *provisionrv1.Pool
-	for change, err := range r.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"pools"}, Pool: nameOf(v)}) {
+	var seen watched
+	for change, err := range r.api.Watch(ctx, &provisionrv1.WatchRequest{Kinds: []string{"pools", "machines"}, Pool: nameOf(v)}) {
 		if errs.Is(err, errs.Timeout) {
 			break
 		} else if err != nil {
 			return err
 		}
 		if change.GetBookmark() == nil {
-			pool = change.GetPut().GetPool()
+			seen.update(change)
 			continue
 		}
-		if pool == nil {
+		if seen.pool == nil {
 			return errs.New(errs.NotFound, "pool %s has been deleted", nameOf(v))
 		}
-		if ok, err := done(ctx, pool); ok || err != nil {
+		if ok, err := done(ctx, seen.pool); err != nil || ok && len(seen.rebooting) == 0 {
 			return err
 		}
 	}
-	return errs.New(errs.Conflict, "pool %s is not %s: %s", nameOf(v), state, cmp.Or(pool.GetStatus().GetMessage(), "the wait is over")).
+	return errs.New(errs.Conflict, "pool %s is not %s: %s", nameOf(v), state, seen.obstacle()).
 		WithHint("see `provisionr rollout status %s`", nameOf(v))
 }
 
