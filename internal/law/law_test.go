@@ -112,7 +112,7 @@ func TestOwners(t *testing.T) {
 		{"github.com/google/btree", []string{"server/state", "dnsserver/zone"}},
 		{"github.com/miekg/dns", []string{"dnsserver", "agent/dnsclient", "agent/prove", "agent/stub", "e2e"}},
 		{"buf.build/go/protovalidate", []string{"internal/spec", "server/api"}},
-		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "agent", "e2e"}},
+		{"github.com/vishvananda/netlink", []string{"server/provider/host", "server/provider/local", "internal/rtnl", "agent", "e2e"}},
 		{"github.com/coreos/go-oidc", []string{"server/signin"}},
 		{"github.com/prometheus", []string{"server/metrics"}},
 		{"github.com/hetznercloud", []string{"server/provider/hetzner", "e2e"}}, // It imports Prometheus's client itself.

@@ -19,8 +19,8 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/rtnl"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 

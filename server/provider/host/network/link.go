@@ -12,13 +12,14 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/provisionr/provisionr/internal/rtnl"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
 )
 
 // checkOverlap refuses a range that the host already has on another link: machines or the host's own network would be cut off.
 func checkOverlap(n Network, bridge string) error {
-	addresses, err := netlink.AddrList(nil, netlink.FAMILY_V4)
+	addresses, err := rtnl.Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("cannot list the host's addresses: %w", err)
 	}
@@ -79,9 +80,9 @@ func RemoveLink(name string) error {
 
 // removeLinks removes every link that has the alias, whatever its name.
 func removeLinks(alias string) error {
-	links, err := netlink.LinkList()
+	links, err := rtnl.Dump(netlink.LinkList)
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot list the host's links: %w", err)
 	}
 	for _, l := range links {
 		if l.Attrs().Alias == alias {

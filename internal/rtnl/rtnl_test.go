@@ -9,8 +9,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/provisionr/provisionr/agent/resource/internal/rtnl"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/rtnl"
 )
 
 func TestInterruptedDumpIsNeverAnAnswer(t *testing.T) {
