@@ -45,7 +45,9 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 func (m *Monitor) ExplainReload(ctx context.Context, unit string, run host.Detail, asked time.Time) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries := m.journal(ctx, run, "--since", fmt.Sprintf("@%d.%06d", asked.Unix(), asked.Nanosecond()/1000))
+	since := fmt.Sprintf("@%d.%06d", asked.Unix(), asked.Nanosecond()/1000)
+	// A daemon may try the new files in a process of whose ID systemd knows nothing.
+	entries := m.journal(ctx, run, "--since", since, "SYSLOG_IDENTIFIER="+logName(run), "+")
 	f := &converge.Failure{
 		Kind: cannotStart, Cause: "cannot reload " + unit, Command: m.logsCommand(cmp.Or(run.ID, unit)),
 		Next: "the service is left running; the agent tries the reload again, at least once a minute",
@@ -117,8 +119,11 @@ type entry struct {
 	alert bool
 }
 
+// logName returns the name under which a unit's program most likely logs.
+func logName(run host.Detail) string { return strings.TrimSuffix(run.ID, ".service") }
+
 // journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)). On a busy machine a process may
-// be gone before journald has looked up its unit, and then only its ID tells whose line it is.
+// be gone before journald has looked up its unit, and then only its ID or name tells whose line it is.
 func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...string) (entries []entry) {
 	if run.Invocation == "" {
 		return nil
@@ -127,7 +132,7 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
 	starter := fmt.Sprint(run.Starter)
 	r, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: append(options,
-		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,PRIORITY,_PID,_SYSTEMD_UNIT",
+		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_PID,_SYSTEMD_UNIT",
 		"_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter,
 	)})
 	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
@@ -136,12 +141,14 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 		var e struct {
 			Message  json.RawMessage `json:"MESSAGE"`
 			Priority string          `json:"PRIORITY"`
+			Name     string          `json:"SYSLOG_IDENTIFIER"`
 			PID      string          `json:"_PID"`
 			Unit     string          `json:"_SYSTEMD_UNIT"`
 			Micros   int64           `json:"__MONOTONIC_TIMESTAMP,string"`
 		}
 		err := json.Unmarshal(line, &e)
-		if reusedID := e.PID == starter && e.Unit != "" && e.Unit != run.ID; err != nil || reusedID {
+		guessed := e.PID == starter || e.Name == logName(run)
+		if foreign := guessed && e.Unit != "" && e.Unit != run.ID; err != nil || foreign {
 			continue
 		}
 		// A message with control characters, such as colours, is an array of bytes.

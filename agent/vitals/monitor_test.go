@@ -373,3 +373,14 @@ func TestCureByHandIsAnnouncedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestReloadIsExplainedByANamesakeOnlyIfItHasNoOtherUnit(t *testing.T) {
+	test(t, app, func(m *machine) {
+		m.commands.Answer("journalctl", `{"MESSAGE":"invalid key","_PID":"7","SYSLOG_IDENTIFIER":"web"}
+			{"MESSAGE":"invalid flag","_PID":"8","SYSLOG_IDENTIFIER":"web","_SYSTEMD_UNIT":"other.service"}`)
+		f := m.monitor.ExplainReload(m.Context(), "web.service", host.Detail{ID: "web.service", Invocation: "abc"}, time.Now())
+		if f.Cause != "cannot reload web.service: invalid key" || len(f.Evidence) != 1 {
+			m.Errorf("got %+v", *f)
+		}
+	})
+}
