@@ -89,8 +89,8 @@ func TestSiblings(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, parent := range []string{"agent/resource", "server/provider"} {
 			for _, imported := range p.Imports {
-				// Neither host and remote, which providers share, nor hosting, which runs them, is a provider.
-				shared := imported == module+"server/provider/host" || imported == module+"server/provider/remote"
+				// Neither driver, host and remote, which providers share, nor hosting, which runs them, is a provider.
+				shared := slices.Contains([]string{"driver", "host", "remote"}, strings.TrimPrefix(imported, module+"server/provider/"))
 				exempt := shared || p.ImportPath == module+"server/provider/hosting"
 				if path.Dir(p.ImportPath) == module+parent && path.Dir(imported) == module+parent && !exempt {
 					t.Errorf("%s imports its sibling %s", p.ImportPath, imported)

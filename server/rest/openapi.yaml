@@ -8767,6 +8767,52 @@ components:
       required:
         - zones
       type: object
+    LoadBalancer:
+      description: LoadBalancer is an existing group of targets behind a load balancer of the provider.
+      properties:
+        drainTimeout:
+          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has. Default: 60s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        name:
+          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
+          type: string
+        port:
+          description: 'The port on the machines, where the provider has one for each target. Default: that of the group.'
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+      required:
+        - name
+        - port
+      type: object
+    LoadBalancerInput:
+      additionalProperties: false
+      description: LoadBalancer is an existing group of targets behind a load balancer of the provider.
+      properties:
+        drainTimeout:
+          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has. Default: 60s.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        name:
+          description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
+          maxLength: 512
+          pattern: ^[^\x00-\x1f]*$
+          type: string
+        port:
+          description: 'The port on the machines, where the provider has one for each target. Default: that of the group.'
+          format: int64
+          maximum: 65535
+          minimum: 0
+          type:
+            - integer
+            - "null"
+      required:
+        - name
+      type: object
     LocalProvider:
       description: LocalProvider runs Debian system containers on the host of one server.
       properties:
@@ -9195,6 +9241,11 @@ components:
           description: When the latest launch attempt was committed.
           format: date-time
           type: string
+        loadBalancers:
+          description: Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+          items:
+            $ref: '#/components/schemas/Membership'
+          type: array
         lost:
           description: True if an administrator declared the machine lost. The provider did not confirm deletion, so it may still be running.
           type: boolean
@@ -9293,6 +9344,7 @@ components:
         - grownDisks
         - publicAddress
         - retries
+        - loadBalancers
       type: object
     MachineStatusInput:
       additionalProperties: false
@@ -9397,6 +9449,13 @@ components:
           format: date-time
           type:
             - string
+            - "null"
+        loadBalancers:
+          description: Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+          items:
+            $ref: '#/components/schemas/MembershipInput'
+          type:
+            - array
             - "null"
         lost:
           description: True if an administrator declared the machine lost. The provider did not confirm deletion, so it may still be running.
@@ -10024,6 +10083,58 @@ components:
         - diskSizeBytes
         - diskAvailableBytes
         - dnsQueries
+      type: object
+    Membership:
+      description: Membership is a machine's standing in one group, as the leader last saw it.
+      properties:
+        detail:
+          description: The balancer's own words, if any.
+          type: string
+        error:
+          description: Why the provider's last call failed. The state is then the last one known.
+          type: string
+        group:
+          $ref: '#/components/schemas/LoadBalancer'
+        since:
+          description: When the state began.
+          format: date-time
+          type: string
+        state:
+          $ref: '#/components/schemas/State'
+      required:
+        - state
+        - detail
+        - error
+      type: object
+    MembershipInput:
+      additionalProperties: false
+      description: Membership is a machine's standing in one group, as the leader last saw it.
+      properties:
+        detail:
+          description: The balancer's own words, if any.
+          type:
+            - string
+            - "null"
+        error:
+          description: Why the provider's last call failed. The state is then the last one known.
+          type:
+            - string
+            - "null"
+        group:
+          anyOf:
+            - $ref: '#/components/schemas/LoadBalancerInput'
+            - type: "null"
+        since:
+          description: When the state began.
+          format: date-time
+          type:
+            - string
+            - "null"
+        state:
+          anyOf:
+            - $ref: '#/components/schemas/State'
+            - type: integer
+            - type: "null"
       type: object
     Metadata:
       description: Metadata identifies an object. You set the name, labels and annotations; the server sets the rest.
@@ -11734,6 +11845,11 @@ components:
         keepSize:
           description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type: boolean
+        loadBalancers:
+          description: Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+          items:
+            $ref: '#/components/schemas/LoadBalancer'
+          type: array
         locale:
           description: 'The locale, for example C.UTF-8 or de_DE.UTF-8. It is generated if missing. Default: the image''s setting.'
           type: string
@@ -11898,6 +12014,7 @@ components:
         - perProvider
         - zone
         - network
+        - loadBalancers
         - repositories
         - packages
         - files
@@ -12037,6 +12154,14 @@ components:
           description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type:
             - boolean
+            - "null"
+        loadBalancers:
+          description: Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+          items:
+            $ref: '#/components/schemas/LoadBalancerInput'
+          maxItems: 8
+          type:
+            - array
             - "null"
         locale:
           description: 'The locale, for example C.UTF-8 or de_DE.UTF-8. It is generated if missing. Default: the image''s setting.'
@@ -12777,6 +12902,11 @@ components:
         image:
           $ref: '#/components/schemas/Image'
           description: Replaces the pool's image.
+        loadBalancers:
+          description: Replaces the pool's load balancers.
+          items:
+            $ref: '#/components/schemas/LoadBalancer'
+          type: array
         network:
           description: Replaces the pool's network.
           type: string
@@ -12795,6 +12925,7 @@ components:
         - network
         - types
         - diskType
+        - loadBalancers
       type: object
     ProviderSettingsInput:
       additionalProperties: false
@@ -12811,6 +12942,14 @@ components:
             - $ref: '#/components/schemas/ImageInput'
             - type: "null"
           description: Replaces the pool's image.
+        loadBalancers:
+          description: Replaces the pool's load balancers.
+          items:
+            $ref: '#/components/schemas/LoadBalancerInput'
+          maxItems: 8
+          type:
+            - array
+            - "null"
         network:
           description: Replaces the pool's network.
           maxLength: 63
@@ -15773,6 +15912,24 @@ components:
             - object
             - "null"
       type: object
+    Stage:
+      description: Stage is how far the turn of a machine behind load balancers has got.
+      enum:
+        - STAGE_UNSPECIFIED
+        - STAGE_LEAVING
+        - STAGE_RETURNING
+      type: string
+    State:
+      description: State is where the machine stands.
+      enum:
+        - STATE_UNSPECIFIED
+        - STATE_JOINING
+        - STATE_HEALTHY
+        - STATE_UNHEALTHY
+        - STATE_DRAINING
+        - STATE_OUT
+        - STATE_NO_GROUP
+      type: string
     StaticProvider:
       description: StaticProvider manages existing machines that you adopt. It has no settings.
       properties: {}
@@ -16767,8 +16924,11 @@ components:
         since:
           format: date-time
           type: string
+        stage:
+          $ref: '#/components/schemas/Stage'
       required:
         - reason
+        - stage
       type: object
     TurnInput:
       additionalProperties: false
@@ -16790,6 +16950,11 @@ components:
           type:
             - string
             - "null"
+        stage:
+          anyOf:
+            - $ref: '#/components/schemas/Stage'
+            - type: integer
+            - type: "null"
       type: object
     Undo:
       description: Undo says why a generation was rolled back.
@@ -17786,6 +17951,11 @@ components:
           $ref: '#/components/schemas/Hardware'
         image:
           $ref: '#/components/schemas/Image'
+        loadBalancers:
+          description: The groups that the machines join, for the check of permissions.
+          items:
+            $ref: '#/components/schemas/LoadBalancer'
+          type: array
         network:
           $ref: '#/components/schemas/Network'
         os:
@@ -17801,6 +17971,7 @@ components:
         - pool
         - count
         - bakes
+        - loadBalancers
       type: object
     Workflow:
       description: Workflow is a multi-step operation on machines and pools, with approvals in between.

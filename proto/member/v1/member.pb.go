@@ -2686,6 +2686,170 @@ func (*DeleteImageResponse) Descriptor() ([]byte, []int) {
 	return file_member_v1_member_proto_rawDescGZIP(), []int{51}
 }
 
+type TargetsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Group         *v11.LoadBalancer      `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Machines      []*v11.BalancerTarget  `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TargetsRequest) Reset() {
+	*x = TargetsRequest{}
+	mi := &file_member_v1_member_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TargetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TargetsRequest) ProtoMessage() {}
+
+func (x *TargetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TargetsRequest.ProtoReflect.Descriptor instead.
+func (*TargetsRequest) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *TargetsRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *TargetsRequest) GetGroup() *v11.LoadBalancer {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *TargetsRequest) GetMachines() []*v11.BalancerTarget {
+	if x != nil {
+		return x.Machines
+	}
+	return nil
+}
+
+type ChangeTargetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Group         *v11.LoadBalancer      `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Machine       *v11.BalancerTarget    `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
+	Change        v11.TargetChange       `protobuf:"varint,4,opt,name=change,proto3,enum=provisionr.v1.TargetChange" json:"change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTargetRequest) Reset() {
+	*x = ChangeTargetRequest{}
+	mi := &file_member_v1_member_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTargetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTargetRequest) ProtoMessage() {}
+
+func (x *ChangeTargetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTargetRequest.ProtoReflect.Descriptor instead.
+func (*ChangeTargetRequest) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ChangeTargetRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *ChangeTargetRequest) GetGroup() *v11.LoadBalancer {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *ChangeTargetRequest) GetMachine() *v11.BalancerTarget {
+	if x != nil {
+		return x.Machine
+	}
+	return nil
+}
+
+func (x *ChangeTargetRequest) GetChange() v11.TargetChange {
+	if x != nil {
+		return x.Change
+	}
+	return v11.TargetChange(0)
+}
+
+type ChangeTargetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeTargetResponse) Reset() {
+	*x = ChangeTargetResponse{}
+	mi := &file_member_v1_member_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeTargetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeTargetResponse) ProtoMessage() {}
+
+func (x *ChangeTargetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_member_v1_member_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeTargetResponse.ProtoReflect.Descriptor instead.
+func (*ChangeTargetResponse) Descriptor() ([]byte, []int) {
+	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
+}
+
 type AccountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
@@ -2695,7 +2859,7 @@ type AccountRequest struct {
 
 func (x *AccountRequest) Reset() {
 	*x = AccountRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2707,7 +2871,7 @@ func (x *AccountRequest) String() string {
 func (*AccountRequest) ProtoMessage() {}
 
 func (x *AccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2720,7 +2884,7 @@ func (x *AccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountRequest.ProtoReflect.Descriptor instead.
 func (*AccountRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AccountRequest) GetProvider() string {
@@ -2739,7 +2903,7 @@ type AccountResponse struct {
 
 func (x *AccountResponse) Reset() {
 	*x = AccountResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2915,7 @@ func (x *AccountResponse) String() string {
 func (*AccountResponse) ProtoMessage() {}
 
 func (x *AccountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2928,7 @@ func (x *AccountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountResponse.ProtoReflect.Descriptor instead.
 func (*AccountResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AccountResponse) GetAccount() string {
@@ -2785,7 +2949,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +2961,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +2974,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CheckRequest) GetProvider() string {
@@ -2843,7 +3007,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +3019,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3032,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckResponse) GetFindings() []*v11.ProviderFinding {
@@ -2890,7 +3054,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3066,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3079,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *OpenRequest) GetClusterId() string {
@@ -2956,7 +3120,7 @@ type OpenResponse struct {
 
 func (x *OpenResponse) Reset() {
 	*x = OpenResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2968,7 +3132,7 @@ func (x *OpenResponse) String() string {
 func (*OpenResponse) ProtoMessage() {}
 
 func (x *OpenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2981,7 +3145,7 @@ func (x *OpenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenResponse.ProtoReflect.Descriptor instead.
 func (*OpenResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OpenResponse) GetSettleWindow() *durationpb.Duration {
@@ -3053,7 +3217,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3065,7 +3229,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3078,7 +3242,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -3121,7 +3285,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3133,7 +3297,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3146,7 +3310,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -3181,7 +3345,7 @@ var File_member_v1_member_proto protoreflect.FileDescriptor
 
 const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
-	"\x16member/v1/member.proto\x12\tmember.v1\x1a\x14agent/v1/agent.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1cprovisionr/v1/services.proto\x1a\x14raftlog/v1/log.proto\"A\n" +
+	"\x16member/v1/member.proto\x12\tmember.v1\x1a\x14agent/v1/agent.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1cprovisionr/v1/services.proto\x1a\x14raftlog/v1/log.proto\"A\n" +
 	"\x0eProposeRequest\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"t\n" +
 	"\x0fProposeResponse\x12+\n" +
@@ -3353,7 +3517,17 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x12DeleteImageRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x15\n" +
-	"\x13DeleteImageResponse\",\n" +
+	"\x13DeleteImageResponse\"\x9a\x01\n" +
+	"\x0eTargetsRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x121\n" +
+	"\x05group\x18\x02 \x01(\v2\x1b.provisionr.v1.LoadBalancerR\x05group\x129\n" +
+	"\bmachines\x18\x03 \x03(\v2\x1d.provisionr.v1.BalancerTargetR\bmachines\"\xd2\x01\n" +
+	"\x13ChangeTargetRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x121\n" +
+	"\x05group\x18\x02 \x01(\v2\x1b.provisionr.v1.LoadBalancerR\x05group\x127\n" +
+	"\amachine\x18\x03 \x01(\v2\x1d.provisionr.v1.BalancerTargetR\amachine\x123\n" +
+	"\x06change\x18\x04 \x01(\x0e2\x1b.provisionr.v1.TargetChangeR\x06change\"\x16\n" +
+	"\x14ChangeTargetResponse\",\n" +
 	"\x0eAccountRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\"+\n" +
 	"\x0fAccountResponse\x12\x18\n" +
@@ -3404,7 +3578,7 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\tAddServer\x12\x1b.member.v1.AddServerRequest\x1a .member.v1.ChangeServersResponse\x12P\n" +
 	"\fRemoveServer\x12\x1e.member.v1.RemoveServerRequest\x1a .member.v1.ChangeServersResponse\x12a\n" +
 	"\x12TransferLeadership\x12$.member.v1.TransferLeadershipRequest\x1a%.member.v1.TransferLeadershipResponse\x12G\n" +
-	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\x8c\v\n" +
+	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xa2\f\n" +
 	"\x0fProviderService\x125\n" +
 	"\x04List\x12\x16.member.v1.ListRequest\x1a\x13.member.v1.Instance0\x01\x127\n" +
 	"\x06Launch\x12\x18.member.v1.LaunchRequest\x1a\x13.member.v1.Instance\x12F\n" +
@@ -3425,7 +3599,9 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x05Check\x12\x17.member.v1.CheckRequest\x1a\x18.member.v1.CheckResponse\x12?\n" +
 	"\aCapture\x12\x19.member.v1.CaptureRequest\x1a\x19.provisionr.v1.BakedImage\x12=\n" +
 	"\x06Images\x12\x18.member.v1.ImagesRequest\x1a\x19.member.v1.ImagesResponse\x12L\n" +
-	"\vDeleteImage\x12\x1d.member.v1.DeleteImageRequest\x1a\x1e.member.v1.DeleteImageResponse2H\n" +
+	"\vDeleteImage\x12\x1d.member.v1.DeleteImageRequest\x1a\x1e.member.v1.DeleteImageResponse\x12C\n" +
+	"\aTargets\x12\x19.member.v1.TargetsRequest\x1a\x1d.provisionr.v1.BalancerReport\x12O\n" +
+	"\fChangeTarget\x12\x1e.member.v1.ChangeTargetRequest\x1a\x1f.member.v1.ChangeTargetResponse2H\n" +
 	"\rPluginService\x127\n" +
 	"\x04Open\x12\x16.member.v1.OpenRequest\x1a\x17.member.v1.OpenResponse2F\n" +
 	"\vJoinService\x127\n" +
@@ -3443,7 +3619,7 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
@@ -3497,143 +3673,159 @@ var file_member_v1_member_proto_goTypes = []any{
 	(*ImagesResponse)(nil),             // 49: member.v1.ImagesResponse
 	(*DeleteImageRequest)(nil),         // 50: member.v1.DeleteImageRequest
 	(*DeleteImageResponse)(nil),        // 51: member.v1.DeleteImageResponse
-	(*AccountRequest)(nil),             // 52: member.v1.AccountRequest
-	(*AccountResponse)(nil),            // 53: member.v1.AccountResponse
-	(*CheckRequest)(nil),               // 54: member.v1.CheckRequest
-	(*CheckResponse)(nil),              // 55: member.v1.CheckResponse
-	(*OpenRequest)(nil),                // 56: member.v1.OpenRequest
-	(*OpenResponse)(nil),               // 57: member.v1.OpenResponse
-	(*JoinRequest)(nil),                // 58: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 59: member.v1.JoinResponse
-	nil,                                // 60: member.v1.FirewallRequest.LabelsEntry
-	nil,                                // 61: member.v1.CaptureRequest.LabelsEntry
-	(*v1.Request)(nil),                 // 62: raftlog.v1.Request
-	(*v11.Version)(nil),                // 63: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 64: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 65: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 66: agent.v1.Ask
-	(*v12.ReadOutput)(nil),             // 67: agent.v1.ReadOutput
-	(*v12.OutputPart)(nil),             // 68: agent.v1.OutputPart
-	(*v11.Notice)(nil),                 // 69: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 70: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 71: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 72: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 73: provisionr.v1.KeptDisk
-	(*v11.BakedImage)(nil),             // 74: provisionr.v1.BakedImage
-	(*v11.Choice)(nil),                 // 75: provisionr.v1.Choice
-	(*v11.ProviderFinding)(nil),        // 76: provisionr.v1.ProviderFinding
-	(*v11.Provider)(nil),               // 77: provisionr.v1.Provider
-	(*v11.Member)(nil),                 // 78: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 79: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 80: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 81: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 82: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 83: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 84: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 85: provisionr.v1.Offer
+	(*TargetsRequest)(nil),             // 52: member.v1.TargetsRequest
+	(*ChangeTargetRequest)(nil),        // 53: member.v1.ChangeTargetRequest
+	(*ChangeTargetResponse)(nil),       // 54: member.v1.ChangeTargetResponse
+	(*AccountRequest)(nil),             // 55: member.v1.AccountRequest
+	(*AccountResponse)(nil),            // 56: member.v1.AccountResponse
+	(*CheckRequest)(nil),               // 57: member.v1.CheckRequest
+	(*CheckResponse)(nil),              // 58: member.v1.CheckResponse
+	(*OpenRequest)(nil),                // 59: member.v1.OpenRequest
+	(*OpenResponse)(nil),               // 60: member.v1.OpenResponse
+	(*JoinRequest)(nil),                // 61: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 62: member.v1.JoinResponse
+	nil,                                // 63: member.v1.FirewallRequest.LabelsEntry
+	nil,                                // 64: member.v1.CaptureRequest.LabelsEntry
+	(*v1.Request)(nil),                 // 65: raftlog.v1.Request
+	(*v11.Version)(nil),                // 66: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 67: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 68: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 69: agent.v1.Ask
+	(*v12.ReadOutput)(nil),             // 70: agent.v1.ReadOutput
+	(*v12.OutputPart)(nil),             // 71: agent.v1.OutputPart
+	(*v11.Notice)(nil),                 // 72: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 73: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 74: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 75: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 76: provisionr.v1.KeptDisk
+	(*v11.BakedImage)(nil),             // 77: provisionr.v1.BakedImage
+	(*v11.LoadBalancer)(nil),           // 78: provisionr.v1.LoadBalancer
+	(*v11.BalancerTarget)(nil),         // 79: provisionr.v1.BalancerTarget
+	(v11.TargetChange)(0),              // 80: provisionr.v1.TargetChange
+	(*v11.Choice)(nil),                 // 81: provisionr.v1.Choice
+	(*v11.ProviderFinding)(nil),        // 82: provisionr.v1.ProviderFinding
+	(*v11.Provider)(nil),               // 83: provisionr.v1.Provider
+	(*v11.Member)(nil),                 // 84: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 85: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 86: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 87: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 88: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 89: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 90: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 91: provisionr.v1.Offer
+	(*v11.BalancerReport)(nil),         // 92: provisionr.v1.BalancerReport
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	62, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	65, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
 	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
 	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
-	63, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
+	66, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
 	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
-	64, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	65, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	66, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	65, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	67, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
-	68, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
-	69, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	70, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	71, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	72, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	72, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	67, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	68, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	69, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	68, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	70, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
+	71, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
+	72, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	73, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	74, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	75, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	75, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
 	34, // 16: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	60, // 17: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
-	73, // 18: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	61, // 19: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
-	74, // 20: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
-	70, // 21: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
-	75, // 22: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
-	76, // 23: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	77, // 24: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
-	65, // 25: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
-	78, // 26: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	78, // 27: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
-	0,  // 28: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
-	4,  // 29: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
-	6,  // 30: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
-	8,  // 31: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
-	9,  // 32: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
-	11, // 33: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
-	12, // 34: member.v1.MemberService.ReadOutput:input_type -> member.v1.ReadOutputRequest
-	14, // 35: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
-	15, // 36: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
-	16, // 37: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
-	18, // 38: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	79, // 39: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
-	20, // 40: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	27, // 41: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	28, // 42: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	23, // 43: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
-	30, // 44: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	32, // 45: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	22, // 46: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	25, // 47: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	33, // 48: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	33, // 49: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	37, // 50: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	39, // 51: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	41, // 52: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	43, // 53: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
-	45, // 54: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	52, // 55: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
-	54, // 56: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
-	47, // 57: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
-	48, // 58: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
-	50, // 59: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
-	56, // 60: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
-	58, // 61: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 62: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	5,  // 63: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	7,  // 64: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	80, // 65: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	10, // 66: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	81, // 67: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	13, // 68: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
-	82, // 69: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	17, // 70: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	17, // 71: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	19, // 72: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	83, // 73: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	21, // 74: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	21, // 75: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	29, // 76: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	24, // 77: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
-	31, // 78: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	84, // 79: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	85, // 80: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	26, // 81: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	35, // 82: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	36, // 83: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	38, // 84: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	40, // 85: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	42, // 86: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	44, // 87: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
-	46, // 88: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	53, // 89: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
-	55, // 90: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
-	74, // 91: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
-	49, // 92: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
-	51, // 93: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
-	57, // 94: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
-	59, // 95: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	62, // [62:96] is the sub-list for method output_type
-	28, // [28:62] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	63, // 17: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
+	76, // 18: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	64, // 19: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
+	77, // 20: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
+	78, // 21: member.v1.TargetsRequest.group:type_name -> provisionr.v1.LoadBalancer
+	79, // 22: member.v1.TargetsRequest.machines:type_name -> provisionr.v1.BalancerTarget
+	78, // 23: member.v1.ChangeTargetRequest.group:type_name -> provisionr.v1.LoadBalancer
+	79, // 24: member.v1.ChangeTargetRequest.machine:type_name -> provisionr.v1.BalancerTarget
+	80, // 25: member.v1.ChangeTargetRequest.change:type_name -> provisionr.v1.TargetChange
+	73, // 26: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
+	81, // 27: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
+	82, // 28: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	83, // 29: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
+	68, // 30: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
+	84, // 31: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	84, // 32: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	0,  // 33: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
+	4,  // 34: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
+	6,  // 35: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
+	8,  // 36: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
+	9,  // 37: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
+	11, // 38: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
+	12, // 39: member.v1.MemberService.ReadOutput:input_type -> member.v1.ReadOutputRequest
+	14, // 40: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
+	15, // 41: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
+	16, // 42: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
+	18, // 43: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
+	85, // 44: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	20, // 45: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
+	27, // 46: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	28, // 47: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	23, // 48: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
+	30, // 49: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	32, // 50: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	22, // 51: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	25, // 52: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	33, // 53: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	33, // 54: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	37, // 55: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	39, // 56: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	41, // 57: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	43, // 58: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
+	45, // 59: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	55, // 60: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
+	57, // 61: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
+	47, // 62: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
+	48, // 63: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
+	50, // 64: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
+	52, // 65: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
+	53, // 66: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
+	59, // 67: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
+	61, // 68: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 69: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	5,  // 70: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	7,  // 71: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	86, // 72: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	10, // 73: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	87, // 74: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	13, // 75: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
+	88, // 76: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	17, // 77: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	17, // 78: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	19, // 79: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	89, // 80: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	21, // 81: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	21, // 82: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	29, // 83: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	24, // 84: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	31, // 85: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	90, // 86: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	91, // 87: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	26, // 88: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	35, // 89: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	36, // 90: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	38, // 91: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	40, // 92: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	42, // 93: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	44, // 94: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
+	46, // 95: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	56, // 96: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
+	58, // 97: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
+	77, // 98: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
+	49, // 99: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
+	51, // 100: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
+	92, // 101: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
+	54, // 102: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
+	60, // 103: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
+	62, // 104: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	69, // [69:105] is the sub-list for method output_type
+	33, // [33:69] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_member_v1_member_proto_init() }
@@ -3647,7 +3839,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   62,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -586,6 +586,8 @@ const (
 	ProviderService_Capture_FullMethodName        = "/member.v1.ProviderService/Capture"
 	ProviderService_Images_FullMethodName         = "/member.v1.ProviderService/Images"
 	ProviderService_DeleteImage_FullMethodName    = "/member.v1.ProviderService/DeleteImage"
+	ProviderService_Targets_FullMethodName        = "/member.v1.ProviderService/Targets"
+	ProviderService_ChangeTarget_FullMethodName   = "/member.v1.ProviderService/ChangeTarget"
 )
 
 // ProviderServiceClient is the client API for ProviderService service.
@@ -614,6 +616,8 @@ type ProviderServiceClient interface {
 	Capture(ctx context.Context, in *CaptureRequest, opts ...grpc.CallOption) (*v1.BakedImage, error)
 	Images(ctx context.Context, in *ImagesRequest, opts ...grpc.CallOption) (*ImagesResponse, error)
 	DeleteImage(ctx context.Context, in *DeleteImageRequest, opts ...grpc.CallOption) (*DeleteImageResponse, error)
+	Targets(ctx context.Context, in *TargetsRequest, opts ...grpc.CallOption) (*v1.BalancerReport, error)
+	ChangeTarget(ctx context.Context, in *ChangeTargetRequest, opts ...grpc.CallOption) (*ChangeTargetResponse, error)
 }
 
 type providerServiceClient struct {
@@ -833,6 +837,26 @@ func (c *providerServiceClient) DeleteImage(ctx context.Context, in *DeleteImage
 	return out, nil
 }
 
+func (c *providerServiceClient) Targets(ctx context.Context, in *TargetsRequest, opts ...grpc.CallOption) (*v1.BalancerReport, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.BalancerReport)
+	err := c.cc.Invoke(ctx, ProviderService_Targets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *providerServiceClient) ChangeTarget(ctx context.Context, in *ChangeTargetRequest, opts ...grpc.CallOption) (*ChangeTargetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeTargetResponse)
+	err := c.cc.Invoke(ctx, ProviderService_ChangeTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ProviderServiceServer is the server API for ProviderService service.
 // All implementations must embed UnimplementedProviderServiceServer
 // for forward compatibility.
@@ -859,6 +883,8 @@ type ProviderServiceServer interface {
 	Capture(context.Context, *CaptureRequest) (*v1.BakedImage, error)
 	Images(context.Context, *ImagesRequest) (*ImagesResponse, error)
 	DeleteImage(context.Context, *DeleteImageRequest) (*DeleteImageResponse, error)
+	Targets(context.Context, *TargetsRequest) (*v1.BalancerReport, error)
+	ChangeTarget(context.Context, *ChangeTargetRequest) (*ChangeTargetResponse, error)
 	mustEmbedUnimplementedProviderServiceServer()
 }
 
@@ -928,6 +954,12 @@ func (UnimplementedProviderServiceServer) Images(context.Context, *ImagesRequest
 }
 func (UnimplementedProviderServiceServer) DeleteImage(context.Context, *DeleteImageRequest) (*DeleteImageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteImage not implemented")
+}
+func (UnimplementedProviderServiceServer) Targets(context.Context, *TargetsRequest) (*v1.BalancerReport, error) {
+	return nil, status.Error(codes.Unimplemented, "method Targets not implemented")
+}
+func (UnimplementedProviderServiceServer) ChangeTarget(context.Context, *ChangeTargetRequest) (*ChangeTargetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeTarget not implemented")
 }
 func (UnimplementedProviderServiceServer) mustEmbedUnimplementedProviderServiceServer() {}
 func (UnimplementedProviderServiceServer) testEmbeddedByValue()                         {}
@@ -1303,6 +1335,42 @@ func _ProviderService_DeleteImage_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ProviderService_Targets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TargetsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ProviderServiceServer).Targets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ProviderService_Targets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ProviderServiceServer).Targets(ctx, req.(*TargetsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ProviderService_ChangeTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeTargetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ProviderServiceServer).ChangeTarget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ProviderService_ChangeTarget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ProviderServiceServer).ChangeTarget(ctx, req.(*ChangeTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ProviderService_ServiceDesc is the grpc.ServiceDesc for ProviderService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1385,6 +1453,14 @@ var ProviderService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteImage",
 			Handler:    _ProviderService_DeleteImage_Handler,
+		},
+		{
+			MethodName: "Targets",
+			Handler:    _ProviderService_Targets_Handler,
+		},
+		{
+			MethodName: "ChangeTarget",
+			Handler:    _ProviderService_ChangeTarget_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

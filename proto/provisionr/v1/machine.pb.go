@@ -168,6 +168,59 @@ func (ProofState) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{1}
 }
 
+// Stage is how far the turn of a machine behind load balancers has got.
+type Turn_Stage int32
+
+const (
+	// The machine may interrupt its services.
+	Turn_STAGE_UNSPECIFIED Turn_Stage = 0
+	// It leaves its load balancers first.
+	Turn_STAGE_LEAVING Turn_Stage = 1
+	// It is proven again, and waits until they call it healthy.
+	Turn_STAGE_RETURNING Turn_Stage = 2
+)
+
+// Enum value maps for Turn_Stage.
+var (
+	Turn_Stage_name = map[int32]string{
+		0: "STAGE_UNSPECIFIED",
+		1: "STAGE_LEAVING",
+		2: "STAGE_RETURNING",
+	}
+	Turn_Stage_value = map[string]int32{
+		"STAGE_UNSPECIFIED": 0,
+		"STAGE_LEAVING":     1,
+		"STAGE_RETURNING":   2,
+	}
+)
+
+func (x Turn_Stage) Enum() *Turn_Stage {
+	p := new(Turn_Stage)
+	*p = x
+	return p
+}
+
+func (x Turn_Stage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Turn_Stage) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_machine_proto_enumTypes[2].Descriptor()
+}
+
+func (Turn_Stage) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_machine_proto_enumTypes[2]
+}
+
+func (x Turn_Stage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Turn_Stage.Descriptor instead.
+func (Turn_Stage) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5, 0}
+}
+
 // Machine is one machine of a pool. Its metadata name is its ID, which is never reused.
 type Machine struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -572,7 +625,9 @@ type MachineStatus struct {
 	// The public IPv4 address that the provider lists for the machine, if any. It has no DNS records.
 	PublicAddress string `protobuf:"bytes,61,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
 	// How often rollout resume has asked the machine to try files again that one of its services had rejected.
-	Retries       uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
+	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
+	// Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+	LoadBalancers []*Membership `protobuf:"bytes,72,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -887,6 +942,13 @@ func (x *MachineStatus) GetRetries() uint32 {
 	return 0
 }
 
+func (x *MachineStatus) GetLoadBalancers() []*Membership {
+	if x != nil {
+		return x.LoadBalancers
+	}
+	return nil
+}
+
 // Hold keeps Provisionr from repairing, changing, rebooting or replacing a machine.
 type Hold struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -965,6 +1027,7 @@ type Turn struct {
 	Since  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
 	// The change fails if the machine is not proven by this time.
 	Deadline      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Stage         Turn_Stage             `protobuf:"varint,4,opt,name=stage,proto3,enum=provisionr.v1.Turn_Stage" json:"stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1018,6 +1081,13 @@ func (x *Turn) GetDeadline() *timestamppb.Timestamp {
 		return x.Deadline
 	}
 	return nil
+}
+
+func (x *Turn) GetStage() Turn_Stage {
+	if x != nil {
+		return x.Stage
+	}
+	return Turn_STAGE_UNSPECIFIED
 }
 
 // Reboot is a reboot that the servers asked for.
@@ -2389,7 +2459,9 @@ type Wish struct {
 	// The total number of machines required.
 	Count uint32 `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`
 	// True if an image will be baked from the base image. The provider refuses a base that it cannot capture, and checks the permissions.
-	Bakes         bool `protobuf:"varint,20,opt,name=bakes,proto3" json:"bakes,omitempty"`
+	Bakes bool `protobuf:"varint,20,opt,name=bakes,proto3" json:"bakes,omitempty"`
+	// The groups that the machines join, for the check of permissions.
+	LoadBalancers []*LoadBalancer `protobuf:"bytes,21,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2492,6 +2564,13 @@ func (x *Wish) GetBakes() bool {
 		return x.Bakes
 	}
 	return false
+}
+
+func (x *Wish) GetLoadBalancers() []*LoadBalancer {
+	if x != nil {
+		return x.LoadBalancers
+	}
+	return nil
 }
 
 // Offer lists the ways in which a provider can meet a Wish.
@@ -2912,7 +2991,7 @@ var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -2942,7 +3021,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06served\x18\a \x01(\bB\x04\xb0\xed\x18\x05R\x06served\x12 \n" +
 	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
 	"\n" +
-	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\"\xdb\r\n" +
+	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\"\xa3\x0e\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -2990,16 +3069,22 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"grownDisks\x12:\n" +
 	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\astandby\x12+\n" +
 	"\x0epublic_address\x18= \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\x12\x1e\n" +
-	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\"\x92\x01\n" +
+	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\x12F\n" +
+	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipB\x04\xb0\xed\x18\aR\rloadBalancers\"\x92\x01\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x88\x01\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x87\x02\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xa3\x01\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x125\n" +
+	"\x05stage\x18\x04 \x01(\x0e2\x19.provisionr.v1.Turn.StageB\x04\xb0\xed\x18\aR\x05stage\"F\n" +
+	"\x05Stage\x12\x15\n" +
+	"\x11STAGE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSTAGE_LEAVING\x10\x01\x12\x13\n" +
+	"\x0fSTAGE_RETURNING\x10\x02\"\xa3\x01\n" +
 	"\x06Reboot\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3147,7 +3232,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
 	"ExtraEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8f\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x03\n" +
 	"\x04Wish\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -3159,7 +3244,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x04spot\x18\a \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x120\n" +
 	"\anetwork\x18\b \x01(\v2\x16.provisionr.v1.NetworkR\anetwork\x12\x14\n" +
 	"\x05count\x18\t \x01(\rR\x05count\x12\x1a\n" +
-	"\x05bakes\x18\x14 \x01(\bB\x04\xb0\xed\x18\x06R\x05bakes\"\x9b\x01\n" +
+	"\x05bakes\x18\x14 \x01(\bB\x04\xb0\xed\x18\x06R\x05bakes\x12H\n" +
+	"\x0eload_balancers\x18\x15 \x03(\v2\x1b.provisionr.v1.LoadBalancerB\x04\xb0\xed\x18\aR\rloadBalancers\"\x9b\x01\n" +
 	"\x05Offer\x12/\n" +
 	"\achoices\x18\x01 \x03(\v2\x15.provisionr.v1.ChoiceR\achoices\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x14\n" +
@@ -3233,123 +3319,129 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_machine_proto_rawDescData
 }
 
-var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
-	(*Machine)(nil),               // 2: provisionr.v1.Machine
-	(*MachineSpec)(nil),           // 3: provisionr.v1.MachineSpec
-	(*Slot)(nil),                  // 4: provisionr.v1.Slot
-	(*MachineStatus)(nil),         // 5: provisionr.v1.MachineStatus
-	(*Hold)(nil),                  // 6: provisionr.v1.Hold
-	(*Turn)(nil),                  // 7: provisionr.v1.Turn
-	(*Reboot)(nil),                // 8: provisionr.v1.Reboot
-	(*Facts)(nil),                 // 9: provisionr.v1.Facts
-	(*DiskUsage)(nil),             // 10: provisionr.v1.DiskUsage
-	(*Restart)(nil),               // 11: provisionr.v1.Restart
-	(*Notice)(nil),                // 12: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 13: provisionr.v1.AgentStatus
-	(*CopyProgress)(nil),          // 14: provisionr.v1.CopyProgress
-	(*BootEvidence)(nil),          // 15: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 16: provisionr.v1.LaunchRequest
-	(*BakedImage)(nil),            // 17: provisionr.v1.BakedImage
-	(*KeptDisk)(nil),              // 18: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 19: provisionr.v1.Choice
-	(*Wish)(nil),                  // 20: provisionr.v1.Wish
-	(*Offer)(nil),                 // 21: provisionr.v1.Offer
-	(*Misfit)(nil),                // 22: provisionr.v1.Misfit
-	(*Seed)(nil),                  // 23: provisionr.v1.Seed
-	(*Proof)(nil),                 // 24: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 25: provisionr.v1.MissingProof
-	nil,                           // 26: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 27: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 28: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 29: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 30: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 31: provisionr.v1.Hardware
-	(*Image)(nil),                 // 32: provisionr.v1.Image
-	(*Placement)(nil),             // 33: provisionr.v1.Placement
-	(*Spot)(nil),                  // 34: provisionr.v1.Spot
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 36: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 37: provisionr.v1.Failure
-	(*Network)(nil),               // 38: provisionr.v1.Network
+	(Turn_Stage)(0),               // 2: provisionr.v1.Turn.Stage
+	(*Machine)(nil),               // 3: provisionr.v1.Machine
+	(*MachineSpec)(nil),           // 4: provisionr.v1.MachineSpec
+	(*Slot)(nil),                  // 5: provisionr.v1.Slot
+	(*MachineStatus)(nil),         // 6: provisionr.v1.MachineStatus
+	(*Hold)(nil),                  // 7: provisionr.v1.Hold
+	(*Turn)(nil),                  // 8: provisionr.v1.Turn
+	(*Reboot)(nil),                // 9: provisionr.v1.Reboot
+	(*Facts)(nil),                 // 10: provisionr.v1.Facts
+	(*DiskUsage)(nil),             // 11: provisionr.v1.DiskUsage
+	(*Restart)(nil),               // 12: provisionr.v1.Restart
+	(*Notice)(nil),                // 13: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 14: provisionr.v1.AgentStatus
+	(*CopyProgress)(nil),          // 15: provisionr.v1.CopyProgress
+	(*BootEvidence)(nil),          // 16: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 17: provisionr.v1.LaunchRequest
+	(*BakedImage)(nil),            // 18: provisionr.v1.BakedImage
+	(*KeptDisk)(nil),              // 19: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 20: provisionr.v1.Choice
+	(*Wish)(nil),                  // 21: provisionr.v1.Wish
+	(*Offer)(nil),                 // 22: provisionr.v1.Offer
+	(*Misfit)(nil),                // 23: provisionr.v1.Misfit
+	(*Seed)(nil),                  // 24: provisionr.v1.Seed
+	(*Proof)(nil),                 // 25: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 26: provisionr.v1.MissingProof
+	nil,                           // 27: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 28: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 29: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 30: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 31: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 32: provisionr.v1.Hardware
+	(*Image)(nil),                 // 33: provisionr.v1.Image
+	(*Placement)(nil),             // 34: provisionr.v1.Placement
+	(*Spot)(nil),                  // 35: provisionr.v1.Spot
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 37: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 38: provisionr.v1.Failure
+	(*Membership)(nil),            // 39: provisionr.v1.Membership
+	(*Network)(nil),               // 40: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 41: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	29, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
-	3,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
-	5,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	30, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	31, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	32, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	33, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	34, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
-	29, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
-	3,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
+	30, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	4,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
+	6,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
+	31, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	32, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	33, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	34, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	35, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	30, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	4,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
 	0,  // 10: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	35, // 11: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	35, // 12: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	16, // 13: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	35, // 14: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	13, // 15: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	15, // 16: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	35, // 17: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	12, // 18: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	9,  // 19: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	8,  // 20: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	8,  // 21: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	7,  // 22: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	35, // 23: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	36, // 24: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	37, // 25: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	37, // 26: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	11, // 27: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	6,  // 28: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	35, // 29: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	35, // 30: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	35, // 31: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	35, // 32: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	35, // 33: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	35, // 34: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	35, // 35: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	10, // 36: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	35, // 37: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	35, // 38: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	35, // 39: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	37, // 40: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	14, // 41: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	35, // 42: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	30, // 43: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	31, // 44: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	23, // 45: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	19, // 46: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	32, // 47: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	33, // 48: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	34, // 49: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	26, // 50: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	35, // 51: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	27, // 52: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	30, // 53: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	31, // 54: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	32, // 55: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	33, // 56: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	34, // 57: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	38, // 58: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	19, // 59: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	22, // 60: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	28, // 61: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 62: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	35, // 63: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	37, // 64: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	25, // 65: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	35, // 66: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 67: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	36, // 11: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	36, // 12: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	17, // 13: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	36, // 14: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	14, // 15: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	16, // 16: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	36, // 17: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	13, // 18: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	10, // 19: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	9,  // 20: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	9,  // 21: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	8,  // 22: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	36, // 23: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	37, // 24: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	38, // 25: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	38, // 26: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	12, // 27: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	7,  // 28: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	36, // 29: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	39, // 30: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	36, // 31: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	36, // 32: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	36, // 33: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	36, // 34: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 35: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	36, // 36: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	36, // 37: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	11, // 38: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	36, // 39: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	36, // 40: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	36, // 41: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	38, // 42: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	15, // 43: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	36, // 44: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	31, // 45: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	32, // 46: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	24, // 47: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	20, // 48: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	33, // 49: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	34, // 50: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	35, // 51: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	27, // 52: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	36, // 53: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	28, // 54: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	31, // 55: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	32, // 56: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	33, // 57: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	34, // 58: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	35, // 59: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	40, // 60: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	41, // 61: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	20, // 62: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	23, // 63: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	29, // 64: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 65: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	36, // 66: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	38, // 67: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	26, // 68: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	36, // 69: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 70: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -3357,6 +3449,7 @@ func file_provisionr_v1_machine_proto_init() {
 	if File_provisionr_v1_machine_proto != nil {
 		return
 	}
+	file_provisionr_v1_balancer_proto_init()
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()
@@ -3369,7 +3462,7 @@ func file_provisionr_v1_machine_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -990,6 +990,8 @@ type PoolSpec struct {
 	RebakeAfter *durationpb.Duration `protobuf:"bytes,86,opt,name=rebake_after,json=rebakeAfter,proto3" json:"rebake_after,omitempty"`
 	// Availability zones, public addresses and other cloud placement options.
 	Placement *Placement `protobuf:"bytes,9,opt,name=placement,proto3" json:"placement,omitempty"`
+	// Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+	LoadBalancers []*LoadBalancer `protobuf:"bytes,87,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	// Package repositories to add to the operating system's own.
 	Repositories []*Repository `protobuf:"bytes,10,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	// Packages to install or remove, in one transaction. On Debian and Ubuntu, a newly installed package starts its daemons only
@@ -1214,6 +1216,13 @@ func (x *PoolSpec) GetRebakeAfter() *durationpb.Duration {
 func (x *PoolSpec) GetPlacement() *Placement {
 	if x != nil {
 		return x.Placement
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetLoadBalancers() []*LoadBalancer {
+	if x != nil {
+		return x.LoadBalancers
 	}
 	return nil
 }
@@ -1519,7 +1528,9 @@ type ProviderSettings struct {
 	// Replaces the pool's placement as a whole.
 	Placement *Placement `protobuf:"bytes,5,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Replaces the pool's spot settings.
-	Spot          *Spot `protobuf:"bytes,6,opt,name=spot,proto3" json:"spot,omitempty"`
+	Spot *Spot `protobuf:"bytes,6,opt,name=spot,proto3" json:"spot,omitempty"`
+	// Replaces the pool's load balancers.
+	LoadBalancers []*LoadBalancer `protobuf:"bytes,7,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1592,6 +1603,13 @@ func (x *ProviderSettings) GetPlacement() *Placement {
 func (x *ProviderSettings) GetSpot() *Spot {
 	if x != nil {
 		return x.Spot
+	}
+	return nil
+}
+
+func (x *ProviderSettings) GetLoadBalancers() []*LoadBalancer {
+	if x != nil {
+		return x.LoadBalancers
 	}
 	return nil
 }
@@ -2652,7 +2670,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2734,7 +2752,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xb9&\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\x8b'\n" +
 	"\bPoolSpec\x12 \n" +
 	"\x04size\x18\x01 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01R\x04size\x12,\n" +
 	"\bmin_size\x18\x02 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01H\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
@@ -2752,7 +2770,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x05image\x18\b \x01(\v2\x14.provisionr.v1.ImageR\x05image\x12\x1d\n" +
 	"\x04bake\x18U \x01(\bB\x04\xb0\xed\x18\x06H\x01R\x04bake\x88\x01\x01\x12T\n" +
 	"\frebake_after\x18V \x01(\v2\x19.google.protobuf.DurationB\x16\xbaH\x0f\xaa\x01\f\"\x05\b\x80\xe7\x84\x0f2\x03\b\x90\x1c\xb0\xed\x18\x06R\vrebakeAfter\x126\n" +
-	"\tplacement\x18\t \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12\x9d\x01\n" +
+	"\tplacement\x18\t \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12P\n" +
+	"\x0eload_balancers\x18W \x03(\v2\x1b.provisionr.v1.LoadBalancerB\f\xbaH\x05\x92\x01\x02\x10\b\xb0\xed\x18\aR\rloadBalancers\x12\x9d\x01\n" +
 	"\frepositories\x18\n" +
 	" \x03(\v2\x19.provisionr.v1.RepositoryB^\xbaH\x05\x92\x01\x02\x10@\xd0\xf1\x18\x01\xda\xf1\x18N\n" +
 	"\frepositories:>repository {name} is removed; its packages get no more updatesR\frepositories\x12G\n" +
@@ -2827,14 +2846,15 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
 	"\t_min_sizeB\a\n" +
-	"\x05_bake\"\x94\x02\n" +
+	"\x05_bake\"\xe6\x02\n" +
 	"\x10ProviderSettings\x12!\n" +
 	"\anetwork\x18\x01 \x01(\tB\a\xbaH\x04r\x02\x18?R\anetwork\x12)\n" +
 	"\x05types\x18\x02 \x03(\tB\x13\xbaH\x10\x92\x01\r\x10\x10\x18\x01\"\ar\x05\x10\x01\x18\x80\x01R\x05types\x12%\n" +
 	"\tdisk_type\x18\x03 \x01(\tB\b\xbaH\x05r\x03\x18\x80\x01R\bdiskType\x12*\n" +
 	"\x05image\x18\x04 \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\x05 \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\x06 \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xa4\x01\n" +
+	"\x04spot\x18\x06 \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x12P\n" +
+	"\x0eload_balancers\x18\a \x03(\v2\x1b.provisionr.v1.LoadBalancerB\f\xbaH\x05\x92\x01\x02\x10\b\xb0\xed\x18\aR\rloadBalancers\"\xa4\x01\n" +
 	"\fPoolEndpoint\x12D\n" +
 	"\aservice\x18\x01 \x01(\tB*\xbaH'r%\x10\x01\x18\x0f2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\aservice\x12-\n" +
 	"\bprotocol\x18\x02 \x01(\tB\x11\xbaH\x0er\fR\x00R\x03tcpR\x03udpR\bprotocol\x12\x1f\n" +
@@ -2995,30 +3015,31 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*Caller)(nil),                // 33: provisionr.v1.Caller
 	(*NetworkSpec)(nil),           // 34: provisionr.v1.NetworkSpec
 	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
-	(*Repository)(nil),            // 36: provisionr.v1.Repository
-	(*Package)(nil),               // 37: provisionr.v1.Package
-	(*File)(nil),                  // 38: provisionr.v1.File
-	(*UserAccount)(nil),           // 39: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 40: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 41: provisionr.v1.Firewall
-	(*Service)(nil),               // 42: provisionr.v1.Service
-	(*Jobs)(nil),                  // 43: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 44: provisionr.v1.Scaling
-	(*Download)(nil),              // 45: provisionr.v1.Download
-	(*Group)(nil),                 // 46: provisionr.v1.Group
-	(*Ssh)(nil),                   // 47: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 48: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 49: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 50: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 51: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 52: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 53: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 54: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 55: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 56: provisionr.v1.Check
-	(*Command)(nil),               // 57: provisionr.v1.Command
-	(*Timer)(nil),                 // 58: provisionr.v1.Timer
-	(*ServiceCertificate)(nil),    // 59: provisionr.v1.ServiceCertificate
+	(*LoadBalancer)(nil),          // 36: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 37: provisionr.v1.Repository
+	(*Package)(nil),               // 38: provisionr.v1.Package
+	(*File)(nil),                  // 39: provisionr.v1.File
+	(*UserAccount)(nil),           // 40: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 41: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 42: provisionr.v1.Firewall
+	(*Service)(nil),               // 43: provisionr.v1.Service
+	(*Jobs)(nil),                  // 44: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 45: provisionr.v1.Scaling
+	(*Download)(nil),              // 46: provisionr.v1.Download
+	(*Group)(nil),                 // 47: provisionr.v1.Group
+	(*Ssh)(nil),                   // 48: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 49: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 50: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 51: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 52: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 53: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 54: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 55: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 56: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 57: provisionr.v1.Check
+	(*Command)(nil),               // 58: provisionr.v1.Command
+	(*Timer)(nil),                 // 59: provisionr.v1.Timer
+	(*ServiceCertificate)(nil),    // 60: provisionr.v1.ServiceCertificate
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	29, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
@@ -3053,57 +3074,59 @@ var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	16, // 29: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
 	35, // 30: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
 	17, // 31: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	36, // 32: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	37, // 33: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	38, // 34: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	39, // 35: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	40, // 36: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	41, // 37: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	42, // 38: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
-	26, // 39: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
-	18, // 40: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	35, // 41: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	35, // 42: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	43, // 43: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	44, // 44: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
-	19, // 45: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
-	20, // 46: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	45, // 47: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	46, // 48: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	47, // 49: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
-	27, // 50: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	48, // 51: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	49, // 52: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	50, // 53: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	51, // 54: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	52, // 55: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	53, // 56: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	54, // 57: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
-	12, // 58: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	55, // 59: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	56, // 60: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	57, // 61: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	58, // 62: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	59, // 63: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	28, // 64: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	16, // 65: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	17, // 66: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	18, // 67: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	15, // 68: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	15, // 69: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	35, // 70: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	35, // 71: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	35, // 72: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	35, // 73: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	23, // 74: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	22, // 75: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	32, // 76: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	11, // 77: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	78, // [78:78] is the sub-list for method output_type
-	78, // [78:78] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	36, // 32: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	37, // 33: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	38, // 34: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	39, // 35: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	40, // 36: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	41, // 37: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	42, // 38: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	43, // 39: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	26, // 40: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
+	18, // 41: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
+	35, // 42: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	35, // 43: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	44, // 44: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	45, // 45: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	19, // 46: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
+	20, // 47: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
+	46, // 48: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	47, // 49: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	48, // 50: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	27, // 51: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
+	49, // 52: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	50, // 53: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	51, // 54: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	52, // 55: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	53, // 56: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	54, // 57: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	55, // 58: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	12, // 59: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
+	56, // 60: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	57, // 61: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	58, // 62: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	59, // 63: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	60, // 64: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	28, // 65: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	16, // 66: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	17, // 67: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	18, // 68: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	36, // 69: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	15, // 70: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	15, // 71: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	35, // 72: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	35, // 73: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	35, // 74: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	35, // 75: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	23, // 76: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	22, // 77: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	32, // 78: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	11, // 79: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3112,6 +3135,7 @@ func file_provisionr_v1_pool_proto_init() {
 		return
 	}
 	file_provisionr_v1_assumptions_proto_init()
+	file_provisionr_v1_balancer_proto_init()
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()
 	file_provisionr_v1_infra_proto_init()

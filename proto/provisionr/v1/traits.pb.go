@@ -113,7 +113,9 @@ type ProviderTraits struct {
 	// It can make an image of a machine.
 	Bakes bool `protobuf:"varint,20,opt,name=bakes,proto3" json:"bakes,omitempty"`
 	// It can enlarge a kept disk while its machine runs.
-	GrowsDisks    bool `protobuf:"varint,30,opt,name=grows_disks,json=growsDisks,proto3" json:"grows_disks,omitempty"`
+	GrowsDisks bool `protobuf:"varint,30,opt,name=grows_disks,json=growsDisks,proto3" json:"grows_disks,omitempty"`
+	// It can put machines behind existing load balancers.
+	LoadBalancers bool `protobuf:"varint,31,opt,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,13 @@ func (x *ProviderTraits) GetGrowsDisks() bool {
 	return false
 }
 
+func (x *ProviderTraits) GetLoadBalancers() bool {
+	if x != nil {
+		return x.LoadBalancers
+	}
+	return false
+}
+
 // ProviderSetting describes a field of a provider's message. Two names have a meaning of their own: a provider with a field owner runs
 // only on that member, and a field region is shown in lists.
 type ProviderSetting struct {
@@ -360,7 +369,7 @@ var File_provisionr_v1_traits_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_traits_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/traits.proto\x12\rprovisionr.v1\x1a google/protobuf/descriptor.proto\"\xc8\x04\n" +
+	"\x1aprovisionr/v1/traits.proto\x12\rprovisionr.v1\x1a google/protobuf/descriptor.proto\"\xef\x04\n" +
 	"\x0eProviderTraits\x12B\n" +
 	"\bnetworks\x18\x01 \x01(\x0e2&.provisionr.v1.ProviderTraits.NetworksR\bnetworks\x12\x16\n" +
 	"\x06images\x18\x02 \x03(\tR\x06images\x12#\n" +
@@ -377,7 +386,8 @@ const file_provisionr_v1_traits_proto_rawDesc = "" +
 	"\x0ezone_separator\x18\f \x01(\tR\rzoneSeparator\x12\x14\n" +
 	"\x05bakes\x18\x14 \x01(\bR\x05bakes\x12\x1f\n" +
 	"\vgrows_disks\x18\x1e \x01(\bR\n" +
-	"growsDisks\"\x80\x01\n" +
+	"growsDisks\x12%\n" +
+	"\x0eload_balancers\x18\x1f \x01(\bR\rloadBalancers\"\x80\x01\n" +
 	"\bNetworks\x12\x18\n" +
 	"\x14NETWORKS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eNETWORKS_CLOUD\x10\x01\x12\x1d\n" +

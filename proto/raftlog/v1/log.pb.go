@@ -279,6 +279,8 @@ type Command struct {
 	//	*Command_AbortCopy
 	//	*Command_ReleaseDisks
 	//	*Command_RecordBake
+	//	*Command_RecordMemberships
+	//	*Command_StageTurn
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// If set, the command is refused unless this holds.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
@@ -849,6 +851,24 @@ func (x *Command) GetRecordBake() *RecordBake {
 	return nil
 }
 
+func (x *Command) GetRecordMemberships() *RecordMemberships {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordMemberships); ok {
+			return x.RecordMemberships
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetStageTurn() *StageTurn {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_StageTurn); ok {
+			return x.StageTurn
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPrecondition() *Precondition {
 	if x != nil {
 		return x.Precondition
@@ -1106,6 +1126,14 @@ type Command_RecordBake struct {
 	RecordBake *RecordBake `protobuf:"bytes,130,opt,name=record_bake,json=recordBake,proto3,oneof"`
 }
 
+type Command_RecordMemberships struct {
+	RecordMemberships *RecordMemberships `protobuf:"bytes,160,opt,name=record_memberships,json=recordMemberships,proto3,oneof"`
+}
+
+type Command_StageTurn struct {
+	StageTurn *StageTurn `protobuf:"bytes,161,opt,name=stage_turn,json=stageTurn,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Kind() {}
 
 func (*Command_PutMember) isCommand_Kind() {}
@@ -1221,6 +1249,10 @@ func (*Command_AbortCopy) isCommand_Kind() {}
 func (*Command_ReleaseDisks) isCommand_Kind() {}
 
 func (*Command_RecordBake) isCommand_Kind() {}
+
+func (*Command_RecordMemberships) isCommand_Kind() {}
+
+func (*Command_StageTurn) isCommand_Kind() {}
 
 // Premise is an object as a plan found it.
 type Premise struct {
@@ -6126,6 +6158,120 @@ func (x *AppliedRequest) GetFingerprint() []byte {
 	return nil
 }
 
+// RecordMemberships stores a machine's standing in its load balancers.
+type RecordMemberships struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Memberships   []*v1.Membership       `protobuf:"bytes,2,rep,name=memberships,proto3" json:"memberships,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordMemberships) Reset() {
+	*x = RecordMemberships{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordMemberships) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordMemberships) ProtoMessage() {}
+
+func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordMemberships.ProtoReflect.Descriptor instead.
+func (*RecordMemberships) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *RecordMemberships) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RecordMemberships) GetMemberships() []*v1.Membership {
+	if x != nil {
+		return x.Memberships
+	}
+	return nil
+}
+
+// StageTurn takes the turn that began at since to another stage.
+type StageTurn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Stage         v1.Turn_Stage          `protobuf:"varint,3,opt,name=stage,proto3,enum=provisionr.v1.Turn_Stage" json:"stage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StageTurn) Reset() {
+	*x = StageTurn{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageTurn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageTurn) ProtoMessage() {}
+
+func (x *StageTurn) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageTurn.ProtoReflect.Descriptor instead.
+func (*StageTurn) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *StageTurn) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StageTurn) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *StageTurn) GetStage() v1.Turn_Stage {
+	if x != nil {
+		return x.Stage
+	}
+	return v1.Turn_Stage(0)
+}
+
 var file_raftlog_v1_log_proto_extTypes = []protoimpl.ExtensionInfo{
 	{
 		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
@@ -6151,7 +6297,7 @@ var File_raftlog_v1_log_proto protoreflect.FileDescriptor
 const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14raftlog/v1/log.proto\x12\n" +
-	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
+	"raftlog.v1\x1a google/protobuf/descriptor.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x1cprovisionr/v1/workflow.proto\"8\n" +
 	"\x05Entry\x12/\n" +
 	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"\xcc\x01\n" +
 	"\aRequest\x12\x0e\n" +
@@ -6159,7 +6305,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xbd!\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd3\"\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -6234,7 +6380,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyB\x04\xb0\xed\x18\x06H\x00R\tabortCopy\x12F\n" +
 	"\rrelease_disks\x18\x8d\x01 \x01(\v2\x18.raftlog.v1.ReleaseDisksB\x04\xb0\xed\x18\x06H\x00R\freleaseDisks\x12@\n" +
 	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeB\x04\xb0\xed\x18\x06H\x00R\n" +
-	"recordBake\x12C\n" +
+	"recordBake\x12U\n" +
+	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsB\x04\xb0\xed\x18\aH\x00R\x11recordMemberships\x12=\n" +
+	"\n" +
+	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnB\x04\xb0\xed\x18\aH\x00R\tstageTurn\x12C\n" +
 	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
 	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprint\x126\n" +
 	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremisesB\x06\n" +
@@ -6630,7 +6779,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"error_hint\x18\x05 \x01(\tR\terrorHint\x12 \n" +
 	"\vfingerprint\x18\n" +
-	" \x01(\fR\vfingerprint:9\n" +
+	" \x01(\fR\vfingerprint\"`\n" +
+	"\x11RecordMemberships\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
+	"\vmemberships\x18\x02 \x03(\v2\x19.provisionr.v1.MembershipR\vmemberships\"~\n" +
+	"\tStageTurn\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12/\n" +
+	"\x05stage\x18\x03 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage:9\n" +
 	"\achanges\x12\x1d.google.protobuf.FieldOptions\x18\x9d\x8e\x03 \x01(\tR\achangesB=Z;github.com/provisionr/provisionr/proto/raftlog/v1;raftlogv1b\x06proto3"
 
 var (
@@ -6646,7 +6802,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -6723,46 +6879,50 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),            // 72: raftlog.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),            // 73: raftlog.v1.SnapshotHeader
 	(*AppliedRequest)(nil),            // 74: raftlog.v1.AppliedRequest
-	nil,                               // 75: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 76: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 77: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 78: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 79: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 80: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 81: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 82: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 83: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 84: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 85: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 86: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 87: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 88: provisionr.v1.Undo
-	(*v1.MachineSpec)(nil),            // 89: provisionr.v1.MachineSpec
-	(*v1.Notice)(nil),                 // 90: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 91: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 92: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 93: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 94: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 95: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 96: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 97: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 98: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 99: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 100: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 101: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 102: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 103: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 104: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 105: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 106: provisionr.v1.ZoneKey
-	(*v1.Origin)(nil),                 // 107: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 108: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 109: google.protobuf.FieldOptions
+	(*RecordMemberships)(nil),         // 75: raftlog.v1.RecordMemberships
+	(*StageTurn)(nil),                 // 76: raftlog.v1.StageTurn
+	nil,                               // 77: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 78: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 79: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 80: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 81: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 82: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 83: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 84: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 85: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 86: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 87: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 88: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 89: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 90: provisionr.v1.Undo
+	(*v1.MachineSpec)(nil),            // 91: provisionr.v1.MachineSpec
+	(*v1.Notice)(nil),                 // 92: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 93: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 94: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 95: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 96: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 97: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 98: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 99: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 100: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 101: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 102: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 103: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 104: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 105: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 106: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 107: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 108: provisionr.v1.ZoneKey
+	(*v1.Membership)(nil),             // 109: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 110: provisionr.v1.Turn.Stage
+	(*v1.Origin)(nil),                 // 111: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 112: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 113: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	78,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	79,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	80,  // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	81,  // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -6822,93 +6982,98 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	20,  // 59: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
 	21,  // 60: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
 	70,  // 61: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	5,   // 62: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 63: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	80,  // 64: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	81,  // 65: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	82,  // 66: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	83,  // 67: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	84,  // 68: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	85,  // 69: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	86,  // 70: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	87,  // 71: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	84,  // 72: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	88,  // 73: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	75,  // 74: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	23,  // 75: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	89,  // 76: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	24,  // 77: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	23,  // 78: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	90,  // 79: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	78,  // 80: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	78,  // 81: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	91,  // 82: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	92,  // 83: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	78,  // 84: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	76,  // 85: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	93,  // 86: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	94,  // 87: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	95,  // 88: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	78,  // 89: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	78,  // 90: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	96,  // 91: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	97,  // 92: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	98,  // 93: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	99,  // 94: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	100, // 95: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	78,  // 96: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	101, // 97: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	101, // 98: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	78,  // 99: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	102, // 100: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	78,  // 101: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	91,  // 102: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	91,  // 103: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	103, // 104: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	104, // 105: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	98,  // 106: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	105, // 107: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	78,  // 108: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	98,  // 109: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	78,  // 110: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	53,  // 111: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	77,  // 112: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	55,  // 113: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	95,  // 114: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	106, // 115: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	106, // 116: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	95,  // 117: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	78,  // 118: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	78,  // 119: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	61,  // 120: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	78,  // 121: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	65,  // 122: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	0,   // 123: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	78,  // 124: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	78,  // 125: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	100, // 126: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	69,  // 127: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	73,  // 128: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	83,  // 129: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	84,  // 130: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	104, // 131: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	53,  // 132: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	55,  // 133: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	61,  // 134: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	74,  // 135: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	65,  // 136: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	22,  // 137: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	69,  // 138: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	81,  // 139: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	81,  // 140: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	107, // 141: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	108, // 142: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	109, // 143: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	144, // [144:144] is the sub-list for method output_type
-	144, // [144:144] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	143, // [143:144] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	75,  // 62: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
+	76,  // 63: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
+	5,   // 64: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 65: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	82,  // 66: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	83,  // 67: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	84,  // 68: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	85,  // 69: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	86,  // 70: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	87,  // 71: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	88,  // 72: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	89,  // 73: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	86,  // 74: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	90,  // 75: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	77,  // 76: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	23,  // 77: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	91,  // 78: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	24,  // 79: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	23,  // 80: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	92,  // 81: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	80,  // 82: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	80,  // 83: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	93,  // 84: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	94,  // 85: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	80,  // 86: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	78,  // 87: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	95,  // 88: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	96,  // 89: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	97,  // 90: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	80,  // 91: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	80,  // 92: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	98,  // 93: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	99,  // 94: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	100, // 95: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	101, // 96: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	102, // 97: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	80,  // 98: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	103, // 99: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	103, // 100: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	80,  // 101: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	104, // 102: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	80,  // 103: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	93,  // 104: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	93,  // 105: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	105, // 106: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	106, // 107: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	100, // 108: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	107, // 109: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	80,  // 110: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	100, // 111: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	80,  // 112: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	53,  // 113: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	79,  // 114: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	55,  // 115: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	97,  // 116: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	108, // 117: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	108, // 118: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	97,  // 119: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	80,  // 120: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	80,  // 121: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	61,  // 122: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	80,  // 123: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	65,  // 124: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	0,   // 125: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	80,  // 126: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	80,  // 127: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	102, // 128: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	69,  // 129: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	73,  // 130: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	85,  // 131: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	86,  // 132: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	106, // 133: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	53,  // 134: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	55,  // 135: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	61,  // 136: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	74,  // 137: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	65,  // 138: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	22,  // 139: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	69,  // 140: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	83,  // 141: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	83,  // 142: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	109, // 143: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	80,  // 144: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	110, // 145: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	111, // 146: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	112, // 147: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	113, // 148: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	149, // [149:149] is the sub-list for method output_type
+	149, // [149:149] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	148, // [148:149] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -6975,6 +7140,8 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_AbortCopy)(nil),
 		(*Command_ReleaseDisks)(nil),
 		(*Command_RecordBake)(nil),
+		(*Command_RecordMemberships)(nil),
+		(*Command_StageTurn)(nil),
 	}
 	file_raftlog_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
 	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
@@ -6998,7 +7165,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   77,
+			NumMessages:   79,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -36,7 +36,7 @@ const stuckAfter = time.Minute
 
 // Serve is the body of a plugin's main function. It calls open once, and serves that provider until the server ends the process. open
 // must not call the cloud, and returns provider.Invalid for wrong settings. The provider may also implement provider.DiskKeeper,
-// provider.FirewallGroups, provider.Imager, provider.Identified and provider.Checker.
+// provider.FirewallGroups, provider.Imager, provider.Balancer, provider.Identified and provider.Checker.
 //
 // If a call has not returned a minute after its context ended, the process exits, and the server starts a new one.
 func Serve(open func(Config) (provider.Provider, error)) { serve(open, stuckAfter) }

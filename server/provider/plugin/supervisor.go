@@ -29,6 +29,7 @@ type Provider interface {
 	provider.Identified
 	provider.Checker
 	provider.Imager
+	provider.Balancer
 	// Run keeps the plugin running until ctx ends, and then kills it.
 	Run(ctx context.Context) error
 }

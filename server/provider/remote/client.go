@@ -22,6 +22,7 @@ type Client interface {
 	provider.DiskKeeper
 	provider.FirewallGroups
 	provider.Imager
+	provider.Balancer
 }
 
 // NewClient returns a client for the named provider at the other end of conn.
