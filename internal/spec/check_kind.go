@@ -81,6 +81,9 @@ func checkSettingsSupport(d *document, from origin, p *provisionrv1.Provider) {
 		path, hint := from.of(field, poolPath)
 		d.complain(path, hint, "a provider of kind %s does not support %s", kind, what)
 	}
+	if len(spec.GetLoadBalancers()) > 0 && !rules.GetLoadBalancers() {
+		no("loadBalancers", "spec.loadBalancers", "load balancers")
+	}
 	if len(spec.GetHardware().GetTypes()) > 0 && !rules.GetTypes() {
 		no("types", "spec.hardware.types", "machine types")
 	}

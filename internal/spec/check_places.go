@@ -19,6 +19,7 @@ func checkPlaces(d *document, spec *provisionrv1.PoolSpec) {
 	if spec.GetProviderPolicy() != "" && len(spec.GetProviders()) == 0 {
 		d.complain("spec.providerPolicy", "remove it, or for example providers: [aws, gce]", "requires providers")
 	}
+	checkBalancers(d, "spec.loadBalancers", spec.GetLoadBalancers())
 	for i, name := range spec.GetProviders() {
 		checkLabel(d, at(providersPath, i), name, "provider")
 	}
@@ -30,6 +31,7 @@ func checkPlaces(d *document, spec *provisionrv1.PoolSpec) {
 		checkImage(d, path+".image", own.GetImage())
 		checkPlacementWords(d, path+".placement", own.GetPlacement())
 		checkSpot(d, path+".spot", own.GetSpot())
+		checkBalancers(d, path+".loadBalancers", own.GetLoadBalancers())
 	}
 }
 

@@ -32,6 +32,7 @@ func At(p *provisionrv1.PoolSpec, provider string) *provisionrv1.PoolSpec {
 	out.Image = cmp.Or(own.GetImage(), p.GetImage())
 	out.Placement = cmp.Or(own.GetPlacement(), p.GetPlacement())
 	out.Spot = cmp.Or(own.GetSpot(), p.GetSpot())
+	out.LoadBalancers = Balancers(p, provider)
 	if len(own.GetTypes()) > 0 || own.GetDiskType() != "" {
 		out.Hardware = cmp.Or(proto.CloneOf(p.GetHardware()), &provisionrv1.Hardware{})
 		if len(own.GetTypes()) > 0 {

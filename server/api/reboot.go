@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 )
 
@@ -35,14 +36,14 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	}
 	reason := cmp.Or(req.Reason, recordedReason(ctx, ""))
 	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), planner.RebootDeadline
-	drains := len(policy.GetBeforeLeaving()) > 0
+	drains := len(policy.GetBeforeLeaving())+len(m.GetStatus().GetLoadBalancers()) > 0
 	if drains {
-		timeout += policy.GetLeaveWithin().AsDuration()
+		timeout += policy.GetLeaveWithin().AsDuration() + poolview.DrainLimit(m)
 	}
 	resp, err := s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 		Id: m.GetMetadata().GetName(), BootId: boot, Reason: reason, Deadline: timestamppb.New(time.Now().Add(timeout)),
 	}}})
-	if err != nil || drains { // The leader runs beforeLeaving first, and then asks the agent.
+	if err != nil || drains { // The leader drains it first, and then asks the agent.
 		return resp, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, rebootAsk)

@@ -58,6 +58,8 @@ func (w *planner) haltOnFailure() bool {
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
 				why, failure = w.failsToMove(s), s.Move.Failure
 			}
+		case w.balancerRejects(s):
+			why, failure = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, Deadline(w.Policy), findings.Line(s.Unbalanced)), s.Unbalanced
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
@@ -81,6 +83,15 @@ func (w *planner) haltOnFailure() bool {
 	return false
 }
 
+// balancerRejects reports whether a machine has failed a load balancer's check for too long, and only since the rollout began.
+func (w *planner) balancerRejects(s Slot) bool {
+	if w.Done || s.Unbalanced.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_CHECK {
+		return false
+	}
+	since := s.Unbalanced.GetSince().AsTime()
+	return since.After(w.Committed) && w.due(later(since, w.Since).Add(Deadline(w.Policy)))
+}
+
 // inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
 func (w *planner) inMaintenance(s Slot) bool {
 	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
@@ -94,7 +105,7 @@ func (w *planner) recovered() bool {
 		return w.FellSilent
 	}
 	s := w.Slots[i]
-	return s.AtRest && s.Proven == w.Generation || w.FellSilent && s.Ready && s.Turn == nil
+	return s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil || w.FellSilent && s.Ready && s.Turn == nil
 }
 
 // triedAgain reports whether the rollout has been resumed, and a slot has got a new machine since it began.
@@ -142,7 +153,7 @@ func (w *planner) lasts(f *provisionrv1.Failure) bool {
 func (w *planner) overdue(s Slot) bool {
 	deadline := Deadline(w.Policy)
 	switch {
-	case !s.WatchedUntil.IsZero():
+	case !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
 	case s.Turn != nil && !s.AtRest && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline))):
 		return true

@@ -71,7 +71,8 @@ func (w *planner) grantMoves(slots []Slot) {
 		return s.Move != nil && s.Move.Heir && s.Hold == nil && !w.Health.Last[s.Machine]
 	})
 	for _, s := range slots {
-		room := w.budget.MayInterrupt() || s.Want.Kind == HandOver && w.budget.MayHandOver()
+		budget := w.budget.For(s.Slot)
+		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
 		case w.Halted != "" && w.Failed != s.Name:
 		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):

@@ -123,7 +123,8 @@ func (w *planner) endTurns() {
 // sort puts machines into the order in which they are changed.
 func (w *planner) sort(slots []Slot) {
 	slices.SortStableFunc(slots, func(a, b Slot) int {
-		return cmp.Or(trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]), trueLast(a.Busy, b.Busy), cmp.Compare(a.Index, b.Index))
+		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]),
+			trueLast(a.Busy, b.Busy), cmp.Compare(a.Index, b.Index))
 	})
 }
 
@@ -146,6 +147,8 @@ func (w *planner) grantTurns() {
 			// It already counts as unavailable.
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
+		case s.CannotDrain != nil:
+			w.waits(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
 		case s.Ready && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
 			moving = append(moving, s)
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
@@ -159,12 +162,13 @@ func (w *planner) grantTurns() {
 		}
 	}
 	w.grantMoves(moving)
-	if len(ready) == 0 || !w.mayInterrupt() {
+	first := max(0, slices.IndexFunc(ready, func(s Slot) bool { return s.Unbalanced != nil }))
+	if len(ready) == 0 || !w.mayInterrupt(ready[first]) {
 		return
 	}
 	w.sort(ready)
 	for _, s := range ready {
-		if !w.mayInterrupt() {
+		if !w.mayInterrupt(s) {
 			return
 		}
 		w.beginTurn(s, s.Want.Kind, s.Want.Reason)
@@ -180,7 +184,7 @@ func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 }
 
 // mayInterrupt reports whether one more ready machine may be interrupted now.
-func (w *planner) mayInterrupt() bool { return w.mayBegin(w.budget.MayInterrupt()) }
+func (w *planner) mayInterrupt(s Slot) bool { return w.mayBegin(w.budget.For(s.Slot).MayInterrupt()) }
 
 // mayBegin reports whether a ready machine may have a turn now, if no halt applies to it. room says whether the budget allows it.
 func (w *planner) mayBegin(room bool) bool {
@@ -211,7 +215,7 @@ func (w *planner) explainBudget() {
 			w.waits(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
 			return
 		}
-		why := cmp.Or(findings.Line(s.Failure), "it is coming up")
+		why := cmp.Or(findings.Line(s.Failure), findings.Line(s.Unbalanced), "it is coming up")
 		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
 		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
 			w.Held = wait.GetMessage()
@@ -269,7 +273,7 @@ func (w *planner) markDone() {
 		return
 	}
 	for _, s := range w.Slots {
-		if !s.AtRest || s.Proven != w.Generation {
+		if !s.AtRest || s.Proven != w.Generation || s.Unbalanced != nil {
 			return
 		}
 	}

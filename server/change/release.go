@@ -107,7 +107,7 @@ func (w *planner) brokenByRollout(s Slot) bool {
 func (w *planner) passed(has []Slot) bool {
 	var since, reported time.Time
 	for _, s := range has {
-		if s.Proven != w.Generation {
+		if s.Proven != w.Generation || s.Unbalanced != nil {
 			return false
 		}
 		if !s.Ready {
@@ -151,7 +151,7 @@ func (w *planner) releaseWave(has int, others []Slot) {
 			continue
 		}
 		if ignoresTurns(s) {
-			if !w.mayInterrupt() {
+			if !w.mayInterrupt(s) {
 				break
 			}
 			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d, at once: its agent is of an earlier release", w.Generation))

@@ -185,7 +185,7 @@ func (v *view) waits(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
 	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
 	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
-	return v.s.FeatureLevel() >= state.LevelProven && serves && m.GetStatus().GetTurn() == nil && !atOnce
+	return v.s.FeatureLevel() >= state.LevelProven && serves && !state.MayInterrupt(m) && !atOnce
 }
 
 // hold returns what a machine's agent must know of its holds, or nil. A person's and a run's together last as long as either.

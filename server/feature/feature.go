@@ -5,6 +5,7 @@
 package feature
 
 import (
+	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/tmpl"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -28,10 +29,7 @@ func ServerLevel(c *raftlogv1.Command) uint32 {
 
 // AgentLevel returns the level that an agent must state to be given a spec. It is 0 for what 0.2.0 accepted, whose agents state none.
 func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
-	if spec != nil && (spec.Bake != nil || spec.RebakeAfter != nil) {
-		spec = state.ShallowCopy(spec)
-		spec.Bake, spec.RebakeAfter = nil, nil // Only servers read them.
-	}
+	spec = forAgents(spec)
 	level := sinceLevel(spec.ProtoReflect())
 	if newForMachines(spec) {
 		level = max(level, valuesLevel)
@@ -40,6 +38,20 @@ func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
 		return 0
 	}
 	return level
+}
+
+// forAgents returns a spec without the newer fields that only servers read.
+func forAgents(p *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
+	if p == nil || p.Bake == nil && p.RebakeAfter == nil && !spec.Balanced(p) {
+		return p
+	}
+	out := state.ShallowCopy(p)
+	out.Bake, out.RebakeAfter, out.LoadBalancers, out.PerProvider = nil, nil, nil, map[string]*provisionrv1.ProviderSettings{}
+	for name, own := range p.GetPerProvider() {
+		out.PerProvider[name] = state.ShallowCopy(own)
+		out.PerProvider[name].LoadBalancers = nil
+	}
+	return out
 }
 
 // UpgradeCommand returns the command that upgrades the agents of a pool.

@@ -192,6 +192,10 @@ func (a *applier) command(c *raftlogv1.Command) *errs.Error {
 		return a.releaseGeneration(kind.ReleaseGeneration)
 	case *raftlogv1.Command_BeginTurn:
 		return a.beginTurn(kind.BeginTurn)
+	case *raftlogv1.Command_RecordMemberships:
+		return a.recordMemberships(kind.RecordMemberships)
+	case *raftlogv1.Command_StageTurn:
+		return a.stageTurn(kind.StageTurn)
 	case *raftlogv1.Command_EndTurn:
 		return a.endTurn(kind.EndTurn)
 	case *raftlogv1.Command_SteerRollout:

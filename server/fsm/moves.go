@@ -34,7 +34,8 @@ func (a *applier) checkHandOver(holder, heir *provisionrv1.Machine, inTurn bool)
 	if !inTurn || holder.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY || poolview.Spares(&a.Snapshot, pool) {
 		return nil
 	}
-	if budget := a.view(pool).Budget; !budget.MayHandOver() {
+	view := a.view(pool)
+	if budget := view.Budget.For(view.Slot(holder.GetSpec().GetIndex())); !budget.MayHandOver() {
 		return errs.New(errs.Conflict, "%s is not handed over: %d machines of its pool do not serve", slot, budget.Out)
 	}
 	return nil

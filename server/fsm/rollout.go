@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -105,6 +106,9 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 		}
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
+	if len(s.GetLoadBalancers()) > 0 {
+		s.Turn.Stage = provisionrv1.Turn_STAGE_LEAVING
+	}
 	a.Put(m)
 	a.event("TurnBegun", fmt.Sprintf("%s has its turn: %s", slot, cmp.Or(s.GetTurn().GetReason(), "to change")), false, "", m)
 	return nil
@@ -140,18 +144,27 @@ func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
 	return view
 }
 
+// idleTurn returns a machine that still has the turn that began at since, unless a run's command is using it.
+func (a *applier) idleTurn(id string, since *timestamppb.Timestamp) (*provisionrv1.Machine, *errs.Error) {
+	m, err := a.machine(id)
+	if err != nil {
+		return nil, err
+	}
+	if turn := m.GetStatus().GetTurn(); turn == nil || !proto.Equal(turn.GetSince(), since) {
+		return nil, errs.New(errs.Conflict, "machine %s does not have that turn any more", m.GetSpec().GetSlot())
+	}
+	if w := a.Works()[id]; w.Running() && w.Action == "" && state.MayInterrupt(m) {
+		return nil, errs.New(errs.Conflict, "run %s is using the turn of machine %s", w.Run.GetMetadata().GetName(), m.GetSpec().GetSlot())
+	}
+	return m, nil
+}
+
 func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.idleTurn(c.GetId(), c.GetSince())
 	if err != nil {
 		return err
 	}
-	turn := m.GetStatus().GetTurn()
-	if turn == nil || !proto.Equal(turn.GetSince(), c.GetSince()) {
-		return errs.New(errs.Conflict, "machine %s does not have that turn any more", m.GetSpec().GetSlot())
-	}
-	if w := a.Works()[c.GetId()]; w.Running() && w.Action == "" {
-		return errs.New(errs.Conflict, "run %s is using the turn of machine %s", w.Run.GetMetadata().GetName(), m.GetSpec().GetSlot())
-	}
+	turn := m.Status.Turn
 	m.Status.Turn = nil
 	a.Put(m)
 	took := a.now.AsTime().Sub(turn.GetSince().AsTime()).Round(time.Second)

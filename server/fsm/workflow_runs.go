@@ -157,7 +157,7 @@ func (a *applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*pro
 			continue
 		}
 		starts := before.GetState() == runstate.Waiting && m.GetState() == runstate.Running
-		if starts && state.InTurns(r, step) && a.Machine(m.GetId()).GetStatus().GetTurn() == nil {
+		if starts && state.InTurns(r, step) && !state.MayInterrupt(a.Machine(m.GetId())) {
 			return errs.New(errs.Conflict, "the turn of machine %s has ended", m.GetName())
 		}
 		for _, result := range m.GetResults() {

@@ -59,6 +59,7 @@ func (d *Desk) CheckAccount(
 		}
 		// Only now, because a pool that cannot be baked for still gets its machines.
 		c.wish.Bakes = recipe.Bakes(snapshot, snapshot.Pool(r.GetPool()), r.GetName())
+		c.balancers(ctx)
 		c.own(ctx, response.Choice)
 	}
 	seed, err := d.Seed(snapshot, c.wish.GetNetwork())
@@ -96,7 +97,7 @@ func checkedWish(snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest)
 			WithHint("apply a Network with spec.provider: %s", r.GetName())
 	}
 	wish := snapshot.WishOf(pool, network)
-	wish.Count = max(1, count)
+	wish.Count, wish.LoadBalancers = max(1, count), s.GetLoadBalancers()
 	return wish, nil
 }
 

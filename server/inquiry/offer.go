@@ -146,6 +146,7 @@ func (q *inquiry) run(ctx context.Context) {
 	}
 	q.lookForNewerImage(ctx, p, network)
 	q.firewall(ctx, p, name, network)
+	q.balancers(ctx, p, name)
 }
 
 // provider returns the running provider, or a trial one if the manifest changes it.

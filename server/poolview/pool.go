@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -37,7 +38,7 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
 // Spares reports, without looking at its slots, that a pool's budget surely allows one more interruption or repair. If it reports
 // false, only the view can tell. This keeps a turn in a large pool as cheap as in a small one.
 func Spares(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	return s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
+	return !spec.Balanced(p.GetSpec()) && s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
 }
 
 func (v *Pool) find(index uint32) (int, bool) {
@@ -90,6 +91,7 @@ func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
 	others := v.Budget
 	if own := v.Slot(m.GetSpec().GetIndex()); own.Holder.GetMetadata().GetName() == m.GetMetadata().GetName() {
 		others.Remove(own)
+		others = others.For(own)
 	}
 	if others.MayInterrupt() {
 		return nil

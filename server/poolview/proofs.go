@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -58,6 +59,9 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 			all[i].Missing = &provisionrv1.MissingProof{Reason: gap.Reason, Observed: cmp.Or(gap.Observed, proof.GetAt()), Last: proof.GetState()}
 			all[i].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
 		}
+	}
+	if m := s.Machine(machineID); len(all) > 0 && spec.Balanced(s.Pool(m.GetSpec().GetPool()).GetSpec()) {
+		all = append(all, balancerProof(s, m))
 	}
 	if !anyMissing {
 		return all

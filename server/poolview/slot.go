@@ -3,6 +3,7 @@ package poolview
 import (
 	"time"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -42,6 +43,8 @@ type Slot struct {
 	Down bool
 	// Failure says why it is down or cannot take a change. It may be nil even then, below [state.LevelFailures].
 	Failure *provisionrv1.Failure
+	// Unbalanced says why a ready machine gets no requests from one of its load balancers, and CannotDrain why it could not leave one.
+	Unbalanced, CannotDrain *provisionrv1.Failure
 
 	// Wanted is the machine's target generation. Proven is the newest one that it has proven, at ProvenAt.
 	Wanted, Proven uint64
@@ -80,8 +83,11 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 	if agent := status.GetAgent(); !recordsProofs && agent.GetConverged() {
 		out.Proven = agent.GetPoolGeneration()
 	}
+	if out.Ready && spec.Balanced(p.GetSpec()) {
+		out.readBalancers(s)
+	}
 	// A machine that has recovered its slot's data at another provider has yet to move.
-	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m)
+	out.UpToDate = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m) && out.Unbalanced == nil
 	out.Replacing = out.Leaving || !out.Ready && !out.Down && hadAnother(s, slot)
 	return out
 }
@@ -107,10 +113,12 @@ func (s Slot) OutOfService() bool {
 	case !s.Member:
 		return false
 	case s.Ready:
-		return s.Turn != nil || s.Interrupting || s.Hold != nil
+		return s.disturbed() || s.Unbalanced != nil
 	}
 	return s.Needed
 }
+
+func (s Slot) disturbed() bool { return s.Turn != nil || s.Interrupting || s.Hold != nil }
 
 // repairing reports whether a machine that does not serve has a turn to be mended.
 func (s Slot) repairing() bool {

@@ -169,6 +169,8 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 	case !slot.Ready || !slot.Member || slot.UpToDate:
 	case slot.Wanted != generation:
 		c.held++
+	case c.delay == "" && slot.Unbalanced != nil && !Withdrawn(slot.Holder):
+		c.delay = findings.Headline(slot.Name, slot.Unbalanced)
 	case c.delay == "" && !agent.GetConverged() && agent.GetMessage() != "":
 		c.delay = slot.Name + ": " + agent.GetMessage()
 	}

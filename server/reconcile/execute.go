@@ -121,6 +121,8 @@ func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 			Id: a.Machine, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
 		}}}, nil
+	case planner.StageTurn:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_StageTurn{StageTurn: &raftlogv1.StageTurn{Id: a.Machine, Since: a.Since, Stage: a.Stage}}}, nil
 	case planner.EndTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
 	case planner.EndHold:

@@ -83,6 +83,7 @@ func (t *term) run(ctx context.Context) error {
 	defer t.workers.Wait()
 	defer cancel()
 	t.Logger.Info("reconcile begins", "member", t.Member)
+	t.workers.Go(func() { t.balance(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

@@ -68,6 +68,12 @@ func AtOnce(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	return generation != 0 && p.GetRollout().GetAtOnce() == generation && m.GetStatus().GetProvenGeneration() != generation
 }
 
+// MayInterrupt reports whether a machine has its turn, and is outside its load balancers for that.
+func MayInterrupt(m *provisionrv1.Machine) bool {
+	turn := m.GetStatus().GetTurn()
+	return turn != nil && turn.GetStage() == provisionrv1.Turn_STAGE_UNSPECIFIED
+}
+
 // PoolAt returns a pool as it was at a generation, or p itself if that generation is current or no longer stored.
 func (s *Snapshot) PoolAt(p *provisionrv1.Pool, generation uint64) *provisionrv1.Pool {
 	if generation == p.GetMetadata().GetGeneration() {

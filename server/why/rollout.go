@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -176,10 +177,15 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
 	case slot.Wanted != generation:
 		out.State, out.Reason, out.Since = machineHeld, fmt.Sprintf("it keeps generation %d for now", out.Wanted), nil
+	case slot.Unbalanced != nil:
+		out.State, out.Reason, out.Since = machineChanging, "it is ready", slot.Unbalanced.GetSince()
 	case !slot.UpToDate:
 		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, fmt.Sprintf("verifying generation %d", generation)), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
+	}
+	if wait := poolview.BalancerWait(snapshot, m); wait != "" {
+		out.Reason = strings.TrimPrefix(out.Reason+"; "+wait, "; ")
 	}
 	return out
 }

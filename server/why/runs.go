@@ -47,7 +47,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 	pool, status := s.Pool(name), m.GetStatus()
 	switch {
 	case pool == nil, status.GetTurn() != nil, status.GetReboot() != nil, findings.Leaves(m):
-		return TurnWait{}
+		return TurnWait{Cause: poolview.BalancerWait(s, m)}
 	case status.GetHold() != nil:
 		return TurnWait{slot + " is " + findings.Held(status.GetHold()), findings.HoldRemedy(slot, status.GetHold())}
 	case change.HaltKeeps(s, m, steps):
@@ -89,6 +89,8 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 		case view.Budget.MayInterrupt(), !slot.OutOfService():
 		case slot.HeldByHand():
 			return TurnWait{limit + ", and " + slot.Name + " is held", findings.HoldRemedy(slot.Name, slot.Hold)}
+		case slot.Unbalanced != nil && !poolview.Withdrawn(slot.Holder):
+			return turnWait(limit+", and "+slot.Name+" is not healthy in a load balancer", "why "+slot.Name, "shows which")
 		case !slot.Ready && !t.Snapshot.InMaintenance(slot.Holder):
 			return turnWait(limit+", and "+slot.Name+" does not serve", "why "+slot.Name, "shows how to mend it")
 		}
@@ -100,6 +102,8 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 		return turnWait("the next maintenance window opens at "+state.Moment(next), edit, "can change rollout.windows")
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS:
 		return turnWait(wait.GetMessage(), edit, "can change the checks, if they are wrong")
+	case view.Slot(t.Snapshot.Slot(wait.GetSlot()).GetIndex()).CannotDrain != nil:
+		return TurnWait{Cause: wait.GetMessage()}
 	case !view.Budget.MayInterrupt():
 		return TurnWait{Cause: limit + ", and other machines have their turns"}
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_MACHINE && findings.Leaves(t.Snapshot.MachineNamed(wait.GetSlot())):

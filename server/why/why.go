@@ -65,6 +65,9 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	if status.GetStandby() != nil && status.GetPhase() <= provisionrv1.Phase_PHASE_DRAINING {
 		text += "; its services are stopped, because only one machine of a slot that moves may run them"
 	}
+	if wait := poolview.BalancerWait(s, m); wait != "" {
+		text += "; " + wait
+	}
 	if hold := status.GetHold(); hold != nil {
 		text += "; it is " + findings.Held(hold)
 	}

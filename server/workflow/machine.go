@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -146,7 +147,9 @@ func (p *machinePlanner) advanceIdle() {
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
 	case p.inTurns() && holder != p.name():
 		p.setReason("for run " + holder + " to finish with the machine")
-	case !p.inTurns() || p.hasTurn():
+	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
+		p.setReason("for its load balancers to drain it") // The command may stop its services.
+	case !p.inTurns() || state.MayInterrupt(p.record):
 		p.start(0)
 	default:
 		p.setReason(cmp.Or(p.turnWait(), forTurn))
@@ -181,7 +184,7 @@ func (p *machinePlanner) succeed() {
 	case left < 0:
 		p.end(runstate.Settling, "")
 		m.Deadline = p.after(settleTimeout)
-	case left > 0 && p.inTurns() && !p.hasTurn(): // A replacement does not inherit the turn.
+	case left > 0 && p.inTurns() && !state.MayInterrupt(p.record): // A replacement does not inherit the turn.
 		p.queue()
 	default:
 		p.start(0)
@@ -299,7 +302,8 @@ func (p *machinePlanner) advanceSettling() {
 	case !p.ready():
 		p.setReason(p.record.GetStatus().GetReason())
 	default:
-		p.setReason(p.snapshot.Pool(p.record.GetSpec().GetPool()).GetRollout().GetWait().GetMessage())
+		wait := p.snapshot.Pool(p.record.GetSpec().GetPool()).GetRollout().GetWait()
+		p.setReason(cmp.Or(poolview.BalancerWait(p.snapshot, p.record), wait.GetMessage()))
 	}
 }
 

@@ -208,7 +208,7 @@ type observation struct {
 func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
-	converged, waits := w.serve(id, files(s, m), state.Served(m) && m.GetStatus().GetTurn() == nil && m.GetStatus().GetStandby() == nil)
+	converged, waits := w.serve(id, files(s, m), state.Served(m) && !state.MayInterrupt(m) && m.GetStatus().GetStandby() == nil)
 	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged, w.crashes(id), ""}
 	copied := w.copyProgress(s, m)
 	if copied != nil {

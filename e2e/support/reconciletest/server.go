@@ -169,7 +169,7 @@ func Seed() *provisionrv1.Seed {
 
 // mortal wraps a provider so that it refuses the calls of a dead process.
 func (s *Server) mortal(p provider.Provider) provider.Provider {
-	m := mortal{p, s}
+	m := mortal{p, provider.BalancerOf(p), s}
 	if groups, ok := p.(provider.FirewallGroups); ok {
 		return mortalGroups{m, groups}
 	}
@@ -178,6 +178,7 @@ func (s *Server) mortal(p provider.Provider) provider.Provider {
 
 type mortal struct {
 	provider.Provider
+	provider.Balancer
 	s *Server
 }
 

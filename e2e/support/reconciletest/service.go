@@ -56,10 +56,7 @@ func (w *World) Down(pool string) []string {
 		if !slot.GetServed() || !state.IsMember(s.Pool(pool), slot.GetIndex()) || w.isBroken(slot.GetMetadata().GetName()) {
 			continue
 		}
-		id := m.GetMetadata().GetName()
-		w.mu.Lock()
-		away := time.Now().Before(w.back[id]) || time.Now().Before(w.services[id].back)
-		w.mu.Unlock()
+		away := w.Interrupted(m.GetMetadata().GetName())
 		switch m.GetStatus().GetPhase() {
 		case provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING:
 		case provisionrv1.Phase_PHASE_CONVERGING:
@@ -72,6 +69,13 @@ func (w *World) Down(pool string) []string {
 		}
 	}
 	return down
+}
+
+// Interrupted reports whether a machine is rebooting or restarting its service.
+func (w *World) Interrupted(id string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Now().Before(w.back[id]) || time.Now().Before(w.services[id].back)
 }
 
 // holds answers a check, whose name is the number of files that the machine's service must run with.

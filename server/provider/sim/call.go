@@ -31,6 +31,8 @@ const (
 	opAttach         = "attach"
 	opGrowDisk       = "grow-disk"
 	opDeleteDisk     = "delete-disk"
+	opTargets        = "targets"
+	opChangeTarget   = "change-target"
 )
 
 // EC2Limits returns the request buckets that Amazon publishes for EC2 ("Request throttling for the Amazon EC2 API" in the
@@ -41,8 +43,8 @@ func EC2Limits() map[string]provider.Bucket {
 	describe, mutate := provider.Bucket{Size: 100, Rate: 20}, provider.Bucket{Size: 50, Rate: 5}
 	return map[string]provider.Bucket{
 		opLaunch: {Size: 5, Rate: 2}, opTerminate: {Size: 100, Rate: 5}, opImages: describe, opCapture: mutate, opDeleteImage: mutate,
-		opGrowDisk: mutate,
-		opList:     describe, opFind: describe, opNetwork: describe, opConsole: describe, opResolve: describe, opGroups: describe,
+		opGrowDisk: mutate, opTargets: describe, opChangeTarget: mutate,
+		opList: describe, opFind: describe, opNetwork: describe, opConsole: describe, opResolve: describe, opGroups: describe,
 		opDisks: describe, opRestart: mutate, opPrune: mutate, opFirewall: mutate, opDeleteFirewall: mutate, opAttach: mutate, opDeleteDisk: mutate,
 	}
 }

@@ -61,6 +61,7 @@ type Cloud struct {
 	disks     map[diskKey]*keptDisk
 	groups    map[groupKey]*group
 	baked     map[string]*bakedImage
+	targets   map[targetKey]target
 	// builds holds the builds of each image that SetBuilds has changed.
 	builds    map[string][]string
 	used      map[netip.Addr]bool
@@ -118,7 +119,8 @@ type Instance struct {
 
 // SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
 // op afterwards. The ops are list, find, launch, terminate, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
-// capture, images, delete-image, disks, attach and delete-disk. Nil removes it. F must not call the cloud.
+// capture, images, delete-image, disks, attach, delete-disk, targets and change-target; health fails a balancer's check.
+// Nil removes it. F must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -61,6 +61,8 @@ const (
 	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline. EndTurn ends that: Pool, Machine, Since.
 	BeginTurn Op = "begin turn"
 	EndTurn   Op = "end turn"
+	// StageTurn takes a turn to another stage: Pool, Machine, Since, Stage.
+	StageTurn Op = "stage turn"
 	// EndHold ends a hold that has run out: Machine.
 	EndHold Op = "end hold"
 	// Steer halts, resumes, resizes or completes a rollout: Pool, Steer.
@@ -129,6 +131,7 @@ type Action struct {
 	Ports    []uint32
 	History  scaling.History
 	Growth   replacement.Growth
+	Stage    provisionrv1.Turn_Stage
 	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
 	Later bool
 }

@@ -19,7 +19,8 @@ import (
 
 // planRollout turns the steps that package change plans for the pool into actions.
 func (b *budget) planRollout(p *planner) {
-	plan := b.rolloutInput(p).Plan(p.now)
+	input := b.rolloutInput(p)
+	plan := input.Plan(p.now)
 	if !plan.Wake.IsZero() {
 		p.due(plan.Wake)
 	}
@@ -37,7 +38,7 @@ func (b *budget) planRollout(p *planner) {
 		case change.Begin:
 			b.interrupt(p, s)
 		case change.End:
-			p.add(Action{Op: EndTurn, Machine: s.Machine, Pool: name, Since: p.Snapshot.Machine(s.Machine).GetStatus().GetTurn().GetSince()})
+			p.endTurn(b, p.Snapshot.Machine(s.Machine))
 		case change.Release:
 			p.add(Action{Op: Release, Pool: name, Generation: generation, Machines: s.Machines})
 		case change.Halt:
@@ -54,6 +55,7 @@ func (b *budget) planRollout(p *planner) {
 			p.add(Action{Op: Examine, Pool: name})
 		}
 	}
+	p.planStages(input.Slots)
 }
 
 // rewordAfter is the least time before a wait is published again only because its words have changed.
@@ -87,7 +89,7 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
 		}
 		if a.Later {
-			a.Deadline = a.Deadline.Add(maxDrain + leaveWithin(b.pool.GetSpec().GetRollout()))
+			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.DrainLimit(m)) + leaveWithin(b.pool.GetSpec().GetRollout()))
 		}
 		p.add(a)
 	default:

@@ -98,6 +98,9 @@ func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provision
 	if w := p.cutOff(b, m); w != nil {
 		add(w, w.GetSince())
 	}
+	for _, w := range poolview.BalancerWarnings(m) {
+		add(w, timestamppb.New(p.now))
+	}
 	for _, disk := range status.GetFacts().GetFilesystems() {
 		if w := poolview.DiskWarning(m.GetSpec().GetSlot(), disk); w != nil {
 			add(w, status.GetAgent().GetReported())

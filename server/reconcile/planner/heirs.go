@@ -210,7 +210,7 @@ func (b *budget) promoteHeir(p *planner, s *slot) {
 		// A pause is how an operator keeps a silent machine.
 	case s.holder.GetStatus().GetPhase() != ready && !b.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
-	case b.view.Budget.MayHandOver() && b.mayHandOver(p, s):
+	case b.view.Budget.For(b.view.Slot(s.index)).MayHandOver() && b.mayHandOver(p, s):
 		b.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
 	}
@@ -221,5 +221,5 @@ func (b *budget) promoteHeir(p *planner, s *slot) {
 func (b *budget) mayHandOver(p *planner, s *slot) bool {
 	r := b.pool.GetRollout()
 	return !p.Snapshot.Paused(b.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
-		b.view.Health() == ""
+		b.view.Health() == "" && b.view.Slot(s.index).CannotDrain == nil
 }

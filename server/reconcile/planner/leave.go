@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -62,17 +63,21 @@ func (b *budget) needsReconfiguration(m *provisionrv1.Machine) bool {
 func (p *planner) advanceDrain(b *budget, m *provisionrv1.Machine, since time.Time) bool {
 	done, ask := p.drained(b, m, since)
 	if ask {
-		deadline := p.cachesExpire(m, since).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
+		deadline := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since)).Add(leaveWithin(b.pool.GetSpec().GetRollout()))
 		p.add(Action{Op: Leave, Pool: b.pool.GetMetadata().GetName(), Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
 	}
 	return done
 }
 
-// drained reports whether a machine that began draining at since may stop: its DNS records have expired, and its beforeLeaving
-// command and workflows have finished or timed out. ask is set if the command should run now: after the records have expired, or at
-// once on a reclaimed machine, which may not live that long.
+// drained reports whether a machine that began draining at since may stop: it has left its load balancers, its DNS records have
+// expired, and its beforeLeaving command and workflows have finished or timed out. ask is set if the command should run now: after the
+// records have expired, or without that on a reclaimed machine, which may not live that long.
 func (p *planner) drained(b *budget, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
-	forgotten := p.cachesExpire(m, since)
+	left := poolview.DrainedAt(p.Snapshot, m, since)
+	if !p.due(left) {
+		return false, false
+	}
+	forgotten := later(p.cachesExpire(m, since), left)
 	expired := p.due(forgotten)
 	if !expired && !p.reclaimed(m) {
 		return false, false

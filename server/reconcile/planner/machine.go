@@ -21,6 +21,7 @@ func (p *planner) planMachine(b *budget, m *provisionrv1.Machine) {
 	case gone:
 		// Until the slot serves again, the record says which disks it last served from.
 		needed := state.Served(m) && b.slots[m.GetSpec().GetIndex()].row.GetDisksWith() != nil
+		needed = needed || len(status.GetLoadBalancers()) > 0 && !p.due(status.GetSince().AsTime().Add(forgetMemberAfter))
 		if !needed && p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.mayStillExist(m) {
 			p.add(Action{Op: Forget, Machine: m.GetMetadata().GetName()})
 		}
@@ -381,6 +382,9 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	if !listing.Known {
 		p.showProviderOutage(m)
+		return
+	}
+	if p.hasRequests(m) {
 		return
 	}
 	done := p.recall(id).Terminated

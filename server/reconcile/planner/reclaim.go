@@ -55,7 +55,7 @@ func (p *planner) servesToTheLast(b *budget, m *provisionrv1.Machine) bool {
 	case p.decided(b, m).Exclusive, b.pool.GetSpec().GetJobs() != nil, b.hasLastingServer(p):
 		return false
 	}
-	needs := p.cacheTime(m)
+	needs := max(p.cacheTime(m), poolview.DrainLimit(m))
 	if len(policy.GetBeforeLeaving())+len(p.Snapshot.BeforeLeaving(b.name)) > 0 {
 		needs = max(needs, leaveWithin(policy))
 	}

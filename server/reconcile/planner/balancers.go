@@ -1,0 +1,48 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/change"
+	"github.com/provisionr/provisionr/server/poolview"
+)
+
+// forgetMemberAfter replaces ForgetAfter for a machine that is gone and could not be taken out of a load balancer yet.
+const forgetMemberAfter = 7 * 24 * time.Hour
+
+// planStages lets the turns begin of machines that have left their load balancers. One that is on its way back leaves again if it needs
+// another interruption, such as the correction of a change that the balancer rejects.
+func (p *planner) planStages(slots []change.Slot) {
+	for _, s := range slots {
+		switch stage := s.Turn.GetStage(); {
+		case p.busy[s.Machine]:
+		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
+			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
+		case stage == provisionrv1.Turn_STAGE_RETURNING && s.Want.Kind == change.InPlace:
+			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_LEAVING)
+		}
+	}
+}
+
+// endTurn ends the turn of a machine that is at rest, once it is back in its load balancers.
+func (p *planner) endTurn(b *budget, m *provisionrv1.Machine) {
+	switch {
+	case b.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
+		p.steerTurn(EndTurn, m, provisionrv1.Turn_STAGE_UNSPECIFIED)
+	case m.GetStatus().GetTurn().GetStage() != provisionrv1.Turn_STAGE_RETURNING:
+		p.steerTurn(StageTurn, m, provisionrv1.Turn_STAGE_RETURNING)
+	}
+}
+
+func (p *planner) steerTurn(op Op, m *provisionrv1.Machine, stage provisionrv1.Turn_Stage) {
+	p.add(Action{Op: op, Machine: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(), Since: m.GetStatus().GetTurn().GetSince(), Stage: stage})
+}
+
+// hasRequests reports whether the deletion of a machine waits for its load balancers. It waits for none that does not answer.
+func (p *planner) hasRequests(m *provisionrv1.Machine) bool {
+	drains := func(r *provisionrv1.Membership) bool { return !poolview.Drained(r) && r.GetError() == "" }
+	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), drains) && !p.stopped(m) &&
+		!p.due(m.GetStatus().GetSince().AsTime().Add(poolview.DrainLimit(m)))
+}
