@@ -85,7 +85,7 @@ func (w *planner) haltOnFailure() bool {
 
 // balancerRejects reports whether a machine has failed a load balancer's check for too long, and only since the rollout began.
 func (w *planner) balancerRejects(s Slot) bool {
-	if w.Done || s.Unbalanced.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_CHECK {
+	if !w.Unproven[w.Generation] || s.Unbalanced.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_CHECK {
 		return false
 	}
 	since := s.Unbalanced.GetSince().AsTime()
@@ -155,8 +155,8 @@ func (w *planner) overdue(s Slot) bool {
 	switch {
 	case !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
-	case s.Turn != nil && !s.AtRest && w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline))):
-		return true
+	case s.Turn != nil && !s.AtRest:
+		return w.due(later(s.Turn.GetDeadline().AsTime(), w.Since.Add(deadline)))
 	}
 	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
 }

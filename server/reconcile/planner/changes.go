@@ -200,8 +200,12 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
 	}
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
-	if !p.busy[id] && (out.Ready || status.GetPhase() == degraded) {
-		out.Want = b.want(p, s)
+	var want change.Want
+	if out.Ready || status.GetPhase() == degraded {
+		want = b.want(p, s)
+	}
+	if !p.busy[id] {
+		out.Want = want
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(b, m, out.Want.Kind)
 	pending := p.busy[id] || p.behind(b, m) || out.Want.Kind != change.Nothing || status.GetReboot() != nil
@@ -212,7 +216,7 @@ func (b *budget) rolloutSlot(p *planner, view poolview.Slot, proven uint64) chan
 	if s.outdated != "" && s.failures(out.Wanted) == 0 {
 		// The deadline applies to the heir. Waiting for room within maxSurge is not a failure.
 		out.Behind = p.recall(s.heir.GetMetadata().GetName()).BehindSince
-	} else if !out.AtRest {
+	} else if !out.AtRest && want.Kind == change.Nothing { // Nor is waiting for a turn.
 		out.Behind = known.BehindSince
 	}
 	return out
