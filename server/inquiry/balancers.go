@@ -16,8 +16,7 @@ func (q *inquiry) balancers(ctx context.Context, p provider.Provider, name strin
 	if !state.Names(q.snapshot.Pool(q.pool.GetMetadata().GetName()), name) {
 		had = nil
 	}
-	groups := q.pool.GetSpec().GetLoadBalancers()
-	for _, group := range groups {
+	for _, group := range q.pool.GetSpec().GetLoadBalancers() {
 		what := "load balancer " + group.GetName()
 		switch _, err := provider.BalancerOf(p).Targets(ctx, group, nil); {
 		case err != nil && spec.GroupIndex(had, group) >= 0:
@@ -26,11 +25,6 @@ func (q *inquiry) balancers(ctx context.Context, p provider.Provider, name strin
 			q.recordProviderError(name, what, fmt.Errorf("%s: %w", what, err))
 		case !q.unchanged:
 			q.say("%s: a machine leaves it for each turn, and drains for %s at most", what, spec.DrainTimeout(group))
-		}
-	}
-	for _, group := range had {
-		if spec.GroupIndex(groups, group) < 0 {
-			q.warn("the machines leave load balancer %s, and get no more requests from it", group.GetName())
 		}
 	}
 }

@@ -53,6 +53,7 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 	case before.GetPool() != nil:
 		was, is := before.GetPool(), object.GetPool()
 		lost.poolNames(snapshot, after, was, is)
+		lost.balancers(was, is)
 		lost.accounts(was.GetSpec(), is.GetSpec())
 		lost.access(was.GetSpec(), is.GetSpec())
 		lost.safeguards(was.GetSpec(), is.GetSpec())
@@ -94,6 +95,17 @@ func (l *listing) poolNames(snapshot, after *state.Snapshot, was, is *provisionr
 	}
 	l.roles(snapshot, was, is)
 	l.values(snapshot.Zone(snapshot.ZoneName(was)), was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
+}
+
+// balancers lists the groups that a pool's machines leave, also by moving to another provider.
+func (l *listing) balancers(was, is *provisionrv1.Pool) {
+	for _, at := range spec.Providers(was.GetSpec()) {
+		for _, group := range spec.Balancers(was.GetSpec(), at) {
+			if !state.Names(is, at) || spec.GroupIndex(spec.Balancers(is.GetSpec(), at), group) < 0 {
+				l.add("the machines leave load balancer %s of provider %s", group.GetName(), at)
+			}
+		}
+	}
 }
 
 // roles lists the names of roles that a pool's machines leave. is may be nil.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -36,7 +37,8 @@ func (s *Slot) readBalancers(snapshot *state.Snapshot) {
 func (s Seat) failure() *provisionrv1.Failure {
 	m := s.Machine.GetSpec()
 	f := &provisionrv1.Failure{
-		Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Subject: "balancer/" + s.Group.GetName(), Cause: s.words(), Since: s.Since,
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Subject: "balancer/" + s.Group.GetName(), Since: s.Since,
+		Cause: findings.Membership(s.Membership),
 	}
 	check := fmt.Sprintf("provisionr provider check %s --pool %s", m.GetProvider(), m.GetPool())
 	switch {
@@ -53,23 +55,6 @@ func (s Seat) failure() *provisionrv1.Failure {
 	return f
 }
 
-var membershipWords = map[provisionrv1.Membership_State]string{
-	provisionrv1.Membership_STATE_JOINING: "not healthy yet",
-
-	healthy: "healthy", unhealthy: "unhealthy", drainingOut: "draining", leftOut: "not a member", noGroup: "the group does not exist",
-}
-
-func (s Seat) words() string {
-	switch words := membershipWords[s.State]; {
-	case s.Error != "":
-		return s.Error
-	case s.Detail != "":
-		return words + " (" + s.Detail + ")"
-	default:
-		return words
-	}
-}
-
 // BalancerWarnings returns what needs attention in a machine's load balancers.
 func BalancerWarnings(m *provisionrv1.Machine) (warnings []*provisionrv1.Failure) {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
@@ -83,7 +68,7 @@ func BalancerWarnings(m *provisionrv1.Machine) (warnings []*provisionrv1.Failure
 // BalancerWait says which load balancer a machine waits for, or returns "".
 func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
-		name, words := record.GetGroup().GetName(), Seat{Membership: record}.words()
+		name, words := record.GetGroup().GetName(), findings.Membership(record)
 		switch {
 		case record.GetState() == healthy && !overlapsUntil(s, m).IsZero():
 			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, overlap)
@@ -107,7 +92,7 @@ func balancerProof(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Pro
 	}
 	var found []string
 	for _, seat := range seatsOf(s, m) {
-		found, proof.At = append(found, seat.Group.GetName()+": "+seat.words()), cmp.Or(seat.Since, proof.At)
+		found, proof.At = append(found, seat.Group.GetName()+": "+findings.Membership(seat.Membership)), cmp.Or(seat.Since, proof.At)
 		if seat.Error != "" || belongs && seat.Named && seat.State != healthy {
 			proof.State, proof.Remedy = provisionrv1.ProofState_PROOF_STATE_FAILED, seat.failure().GetNext()
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/spec"
 )
 
 // NewDescribe returns the command `describe`.
@@ -144,6 +145,9 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	d.Field("machines", findings.Places(p.GetStatus()))
 	d.Field("zone", s.GetZone())
 	d.Field("aliases", strings.Join(s.GetAliases(), ", "))
+	for _, group := range spec.Balancers(s, s.GetProvider()) {
+		d.Field("load balancer", group.GetName())
+	}
 	var contents []string
 	for _, part := range []struct {
 		n    int
@@ -249,6 +253,9 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	d.Field("vpn address", s.GetVpnAddress())
 	d.Field("provider", m.GetSpec().GetProvider())
 	d.Field("provider id", s.GetProviderId())
+	for _, in := range s.GetLoadBalancers() {
+		d.Field("load balancer", in.GetGroup().GetName()+": "+findings.Membership(in))
+	}
 	d.Field("launch attempt", render.Decimal(s.GetAttempt()))
 	d.Field("boot stage", s.GetBootStage())
 	if a := s.GetAgent(); a != nil {

@@ -1,0 +1,23 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+)
+
+func TestMachineInItsTurnJoinsNoBalancer(t *testing.T) {
+	record := func(is provisionrv1.Membership_State) *raftlogv1.Command {
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: &raftlogv1.RecordMemberships{
+			Id: "m-1", Memberships: []*provisionrv1.Membership{{Group: &provisionrv1.LoadBalancer{Name: "web"}, State: is}},
+		}}}
+	}
+	w := serve(t)
+	w.must(record(provisionrv1.Membership_STATE_JOINING))
+	w.must(w.turn("m-1"))
+	w.must(record(provisionrv1.Membership_STATE_HEALTHY))
+	w.must(record(provisionrv1.Membership_STATE_OUT))
+	w.refuse(errs.Conflict, record(provisionrv1.Membership_STATE_JOINING))
+}
