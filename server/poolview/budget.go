@@ -30,8 +30,8 @@ type Budget struct {
 	Out int
 	// Repairing counts the machines that are not ready and have a turn, and Replacing the slots whose machine is being exchanged.
 	Repairing, Replacing int
-	// unbalanced counts the slots that are out only in the eyes of a load balancer.
-	unbalanced int
+	// Unbalanced counts the slots that are out only in the eyes of a load balancer.
+	Unbalanced int
 }
 
 // Add counts a slot.
@@ -44,7 +44,7 @@ func (b *Budget) count(s Slot, n int) {
 	b.Out += when(s.OutOfService(), n)
 	b.Repairing += when(s.repairing(), n)
 	b.Replacing += when(s.Member && s.Replacing, n)
-	b.unbalanced += when(s.Member && s.Unbalanced != nil && !s.disturbed(), n)
+	b.Unbalanced += when(s.Member && s.Unbalanced != nil && !s.disturbed(), n)
 }
 
 func when(condition bool, n int) int {
@@ -57,7 +57,7 @@ func when(condition bool, n int) int {
 // For returns the budget that applies to interrupting a slot. A machine that a load balancer rejects does not wait for others like it,
 // or a wrong health check could never be corrected.
 func (b Budget) For(s Slot) Budget {
-	b.Out -= when(s.Unbalanced != nil, b.unbalanced)
+	b.Out -= when(s.Unbalanced != nil, b.Unbalanced)
 	return b
 }
 

@@ -401,6 +401,8 @@ spec:
       image: {id: ami-0a1b2c3d}
       placement: {zones: [eu-central-1a]}
       spot: {fallback: true}
+      loadBalancers: [{name: web, port: 8080, drainTimeout: 90s}]
+  loadBalancers: [{name: sim-web}]
   bake: true
   rebakeAfter: 72h
   rollout: {moveData: drain}
