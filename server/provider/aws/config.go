@@ -16,6 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
+	elb "github.com/aws/aws-sdk-go-v2/service/elasticloadbalancingv2"
 	"github.com/aws/aws-sdk-go-v2/service/ssm"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/logging"
@@ -30,6 +31,7 @@ type service string
 
 const (
 	serviceEC2 service = "ec2"
+	serviceELB service = "elasticloadbalancing"
 	serviceSSM service = "ssm"
 	serviceSTS service = "sts"
 )
@@ -39,6 +41,8 @@ func endpoint(spec *provisionrv1.AwsProvider, s service) *provisionrv1.Endpoint 
 	switch s {
 	case serviceEC2:
 		return spec.GetEc2()
+	case serviceELB:
+		return nil
 	case serviceSSM:
 		return spec.GetSsm()
 	}
@@ -53,7 +57,7 @@ type httpClient interface {
 // honours AWS_CA_BUNDLE.
 func httpClients(c Config) (map[service]httpClient, error) {
 	clients := map[service]httpClient{}
-	for _, s := range []service{serviceEC2, serviceSSM, serviceSTS} {
+	for _, s := range []service{serviceEC2, serviceELB, serviceSSM, serviceSTS} {
 		switch at := endpoint(c.Spec, s); {
 		case c.HTTP != nil:
 			clients[s] = c.HTTP
@@ -73,6 +77,7 @@ func httpClients(c Config) (map[service]httpClient, error) {
 type connected struct {
 	*Provider
 	ec2 *ec2.Client
+	elb *elb.Client
 	sts *sts.Client
 	ssm *ssm.Client // nil for a foreign EC2 without an SSM endpoint
 	// foreign is true for an EC2-compatible server not run by AWS, which may lack features such as client tokens.
@@ -113,6 +118,13 @@ func (p *Provider) api(ctx context.Context) (*connected, error) {
 		c.Credentials = awssdk.NewCredentialsCache(role, func(o *awssdk.CredentialsCacheOptions) { o.ExpiryWindow = 5 * time.Minute })
 	}
 	all.ec2, all.sts = compute(), security()
+	all.elb = elb.NewFromConfig(c, func(o *elb.Options) {
+		at := serviceELB
+		if all.foreign && o.BaseEndpoint == nil {
+			at, o.BaseEndpoint = serviceEC2, address
+		}
+		p.setEndpoint(at, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
+	})
 	parameters := ssm.NewFromConfig(c, func(o *ssm.Options) {
 		p.setEndpoint(serviceSSM, &o.BaseEndpoint, o.HTTPClient, func(c httpClient) { o.HTTPClient = c })
 	})

@@ -26,6 +26,7 @@ var (
 	ending    = published(100, 5)                   // TerminateInstances
 	parameter = provider.Bucket{Size: 10, Rate: 10} // below Parameter Store's 40 a second, which the account shares
 	assuming  = provider.Bucket{Size: 5, Rate: 5}   // far below the 600 a second of STS; once in an hour suffices
+	balancing = provider.Bucket{Size: 20, Rate: 4}  // all of Elastic Load Balancing: being throttled there would pause EC2's calls too
 )
 
 // published returns a documented bucket with 5% less burst, as a margin for calls that arrive closer together than they were sent.
@@ -38,6 +39,7 @@ func published(size int, rate float64) provider.Bucket {
 func NewLimiter(callsPerSecond float64) *provider.Limiter {
 	classes := map[string]provider.Bucket{
 		"RunInstances": running, "TerminateInstances": ending, "ssm:GetParameter": parameter, "sts:AssumeRole": assuming,
+		string(serviceELB): balancing,
 	}
 	for _, action := range []string{
 		"DescribeAddresses", "DescribeImages", "DescribeInstances", "DescribeInstanceStatus", "DescribeInstanceTypeOfferings",
@@ -82,6 +84,8 @@ func class(ctx context.Context) string {
 	switch awsmiddleware.GetServiceID(ctx) {
 	case "EC2":
 		return action
+	case "Elastic Load Balancing v2":
+		return string(serviceELB)
 	case "SSM":
 		return "ssm:" + action
 	case "STS":

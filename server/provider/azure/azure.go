@@ -69,6 +69,8 @@ type Provider struct {
 	filters    *armnetwork.SecurityGroupsClient
 	sources    *armnetwork.ApplicationSecurityGroupsClient
 	networks   *armnetwork.VirtualNetworksClient
+	backends   *armnetwork.LoadBalancerBackendAddressPoolsClient
+	balancing  *armnetwork.LoadBalancerLoadBalancingRulesClient
 }
 
 var (
@@ -132,7 +134,7 @@ func (p *Provider) connect(credential azcore.TokenCredential) error {
 		Retry:     policy.RetryOptions{MaxRetries: -1},
 		Transport: p.http,
 	}}
-	var errs [11]error
+	var errs [13]error
 	p.arm, errs[0] = arm.NewClient("provisionr", "v1.0.0", credential, options)
 	p.vms, errs[1] = armcompute.NewVirtualMachinesClient(p.subscription, credential, options)
 	p.disks, errs[2] = armcompute.NewDisksClient(p.subscription, credential, options)
@@ -144,6 +146,8 @@ func (p *Provider) connect(credential azcore.TokenCredential) error {
 	p.sources, errs[8] = armnetwork.NewApplicationSecurityGroupsClient(p.subscription, credential, options)
 	p.networks, errs[9] = armnetwork.NewVirtualNetworksClient(p.subscription, credential, options)
 	p.images, errs[10] = armcompute.NewImagesClient(p.subscription, credential, options)
+	p.backends, errs[11] = armnetwork.NewLoadBalancerBackendAddressPoolsClient(p.subscription, credential, options)
+	p.balancing, errs[12] = armnetwork.NewLoadBalancerLoadBalancingRulesClient(p.subscription, credential, options)
 	return errors.Join(errs[:]...)
 }
 

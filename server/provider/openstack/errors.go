@@ -116,11 +116,14 @@ func kindOf(r gophercloud.ErrUnexpectedResponseCode) (provider.ErrorKind, string
 }
 
 // parse finds type and message in the bodies of the services: {"NeutronError": {"type", "message", "detail"}} of Neutron,
-// {"forbidden": {"message", "code"}} of Nova and Cinder, {"error": {"message", "title"}} of Keystone.
+// {"forbidden": {"message", "code"}} of Nova and Cinder, {"error": {"message", "title"}} of Keystone, {"faultstring"} of Octavia.
 func parse(body []byte) (kind, message string) {
 	var faults map[string]json.RawMessage
 	if json.Unmarshal(body, &faults) != nil {
 		return "", ""
+	}
+	if json.Unmarshal(faults["faultstring"], &message) == nil {
+		return "", oneLine(message)
 	}
 	for _, raw := range faults {
 		var fault struct {
@@ -128,11 +131,14 @@ func parse(body []byte) (kind, message string) {
 			Message string `json:"message"`
 		}
 		if json.Unmarshal(raw, &fault) == nil && fault.Message != "" {
-			message := strings.TrimSuffix(strings.Join(strings.Fields(fault.Message), " "), ".")
-			return fault.Type, text.Clip(message, maxMessage)
+			return fault.Type, oneLine(fault.Message)
 		}
 	}
 	return "", ""
+}
+
+func oneLine(message string) string {
+	return text.Clip(strings.TrimSuffix(strings.Join(strings.Fields(message), " "), "."), maxMessage)
 }
 
 // missing reports whether err is a 404 response.

@@ -35,6 +35,8 @@ type session struct {
 	compute, network, image *gophercloud.ServiceClient
 	// volume is nil where the cloud has no block storage.
 	volume *gophercloud.ServiceClient
+	// endpoint finds further services in the catalogue.
+	endpoint gophercloud.EndpointOpts
 	// tags says that servers can have tags and be listed by them.
 	tags        bool
 	volumeTypes bool
@@ -98,7 +100,7 @@ func (p *Provider) login(ctx context.Context) (*session, error) {
 		}
 		return nil, fail(err, "logging in at "+a.auth.IdentityEndpoint)
 	}
-	s := &session{}
+	s := &session{endpoint: a.endpoint}
 	for _, service := range []struct {
 		name string
 		to   **gophercloud.ServiceClient

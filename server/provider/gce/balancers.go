@@ -1,0 +1,304 @@
+package gce
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/api/compute/v1"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
+)
+
+var _ provider.Balancer = (*Provider)(nil)
+
+// removalWatch is how long a removal is watched for a failure. Its operation may last as long as the draining.
+const removalWatch = 2 * time.Second
+
+// backend is a backend service's network endpoint group or instance group in one zone.
+type backend struct {
+	api                       *compute.Service
+	service                   *compute.BackendService
+	project, zone, name, link string
+	// port is the pool's, or 0.
+	port int64
+}
+
+// member is an instance in a backend.
+type member struct {
+	// health is Google's word, or "" if there is no result.
+	health string
+	// endpoint is nil in an instance group.
+	endpoint *compute.NetworkEndpoint
+}
+
+// Targets implements provider.Balancer. Instance groups have no state for draining, and Google does not promise to list an endpoint until
+// it has drained.
+func (p *Provider) Targets(
+	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
+) (*provisionrv1.BalancerReport, error) {
+	backends, err := p.backends(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	byInstance := map[string]member{}
+	for _, b := range backends {
+		if len(machines) > 0 && !slices.ContainsFunc(machines, b.inZone) {
+			continue // An outage of that zone does not concern the pool.
+		}
+		members, err := p.members(ctx, b)
+		if err != nil {
+			return nil, err
+		}
+		for name, m := range members {
+			byInstance[b.zone+"/"+name] = m
+		}
+	}
+	report := &provisionrv1.BalancerReport{Targets: map[string]*provisionrv1.BalancerReport_Target{}}
+	for _, machine := range machines {
+		if m, ok := byInstance[machine.GetProviderId()]; ok {
+			report.Targets[machine.GetMachineId()] = m.target()
+		}
+	}
+	return report, nil
+}
+
+func (m member) target() *provisionrv1.BalancerReport_Target {
+	target := &provisionrv1.BalancerReport_Target{State: provisionrv1.Membership_STATE_UNHEALTHY}
+	switch m.health {
+	case "HEALTHY":
+		target.State = provisionrv1.Membership_STATE_HEALTHY
+	case "DRAINING":
+		target.State = provisionrv1.Membership_STATE_DRAINING
+	case "", "UNKNOWN":
+		target.Detail = "no health check has a result yet"
+	}
+	return target
+}
+
+// ChangeTarget implements provider.Balancer. Removing drains, if the service has a timeout for that.
+func (p *Provider) ChangeTarget(
+	ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange,
+) error {
+	backends, err := p.backends(ctx, group)
+	if err != nil {
+		return err
+	}
+	add := change == provisionrv1.TargetChange_TARGET_CHANGE_ADD
+	zone, instance, _ := splitID(machine.GetProviderId())
+	for _, b := range backends {
+		if b.zone == zone {
+			return p.setMember(ctx, b, instance, add)
+		}
+	}
+	if add {
+		return provider.Errorf(provider.Invalid,
+			"gce: backend service %s has no backend in zone %s: add one, or leave the zone out of placement.zones", group.GetName(), zone)
+	}
+	return nil
+}
+
+// setMember puts an instance into a backend or takes it out.
+func (p *Provider) setMember(ctx context.Context, b backend, instance string, add bool) error {
+	members, err := p.members(ctx, b)
+	if err != nil {
+		return err
+	}
+	m, listed := members[instance]
+	draining := m.health == "DRAINING"
+	verb := "change instance " + instance + " in " + b.String()
+	var o *compute.Operation
+	switch {
+	case add && draining:
+		return provider.Errorf(provider.Held, "gce: instance %s is still draining from %s", instance, b)
+	case add == listed, draining:
+		return nil
+	case add:
+		o, err = b.add(ctx, instance)
+	default:
+		o, err = b.remove(ctx, instance, m.endpoint)
+	}
+	switch {
+	case hasReason(err, http.StatusBadRequest, "resourceNotReady"):
+		return provider.Errorf(provider.Held, "%w", p.classify(verb, err))
+	case err != nil:
+		return p.classify(verb, err)
+	case add:
+		return p.awaitSuccess(ctx, b.api, verb, b.zone, o)
+	}
+	watch, cancel := context.WithTimeout(ctx, removalWatch)
+	defer cancel()
+	if o, err = p.awaitOperation(watch, b.api, verb, b.zone, o); err != nil {
+		return nil // It was accepted, and Targets shows whether it works.
+	}
+	return operationError(verb, o)
+}
+
+// backendService reads the global service NAME, or the regional one REGION/NAME.
+func (p *Provider) backendService(ctx context.Context, api *compute.Service, given string) (service *compute.BackendService, err error) {
+	forms := "write a global one as NAME, and a regional one as " + p.region + "/NAME"
+	name, regional := strings.CutPrefix(given, p.region+"/")
+	switch {
+	case !name1035.MatchString(name):
+		return nil, provider.Errorf(provider.Invalid, "gce: %q names no backend service: %s", given, forms)
+	case regional:
+		service, err = api.RegionBackendServices.Get(p.project, p.region, name).Context(ctx).Do()
+	default:
+		service, err = api.BackendServices.Get(p.project, name).Context(ctx).Do()
+	}
+	if absent(err, "backendServices/"+name) {
+		return nil, provider.Errorf(provider.NotFound, "gce: project %s has no backend service %s: create it; %s", p.project, given, forms)
+	}
+	return service, provider.InvalidIfMissing(p.classify("read backend service "+given, err))
+}
+
+// backends returns a service's backends in the zones of the region.
+func (p *Provider) backends(ctx context.Context, group *provisionrv1.LoadBalancer) (all []backend, err error) {
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	service, err := p.backendService(ctx, api, group.GetName())
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range service.Backends {
+		_, rest, _ := strings.Cut(b.Group, "/zones/")
+		zone, _, _ := strings.Cut(rest, "/")
+		if !strings.HasPrefix(zone, p.region+"-") {
+			continue
+		}
+		if slices.ContainsFunc(all, func(other backend) bool { return other.zone == zone }) {
+			return nil, provider.Errorf(provider.Invalid,
+				"gce: backend service %s has several backends in zone %s: keep only the one for the machines", group.GetName(), zone)
+		}
+		all = append(all, backend{
+			api: api, service: service, project: p.project, zone: zone, name: base(b.Group), link: b.Group, port: int64(group.GetPort()),
+		})
+	}
+	if len(all) == 0 {
+		return nil, provider.Errorf(provider.Invalid, "gce: backend service %s has no backend in a zone of %s: "+
+			"add a network endpoint group or an unmanaged instance group for each zone of the pool", group.GetName(), p.region)
+	}
+	return all, nil
+}
+
+// members returns a backend's instances by name.
+func (p *Provider) members(ctx context.Context, b backend) (map[string]member, error) {
+	read := b.instances
+	if b.hasEndpoints() {
+		read = b.endpoints
+	}
+	members, err := read(ctx)
+	return members, provider.Reclassify(p.classify("read "+b.String(), err), provider.Unknown, provider.NotFound)
+}
+
+func (b backend) String() string {
+	return "group " + b.zone + "/" + b.name + " of backend service " + b.service.Name
+}
+
+func (b backend) hasEndpoints() bool { return strings.Contains(b.link, "/networkEndpointGroups/") }
+
+func (b backend) inZone(m *provisionrv1.BalancerTarget) bool {
+	return strings.HasPrefix(m.GetProviderId(), b.zone+"/")
+}
+
+func (b backend) endpoints(ctx context.Context) (map[string]member, error) {
+	group, err := b.api.NetworkEndpointGroups.Get(b.project, b.zone, b.name).Context(ctx).Do()
+	if err != nil {
+		return nil, err
+	}
+	port := cmp.Or(b.port, group.DefaultPort)
+	switch kind := group.NetworkEndpointType; {
+	case kind != "GCE_VM_IP" && kind != "GCE_VM_IP_PORT":
+		return nil, provider.Errorf(provider.Invalid, "gce: %s has the type %s: use GCE_VM_IP_PORT or GCE_VM_IP", b, kind)
+	case kind == "GCE_VM_IP" && port != 0:
+		return nil, provider.Errorf(provider.Invalid, "gce: the endpoints of %s have no ports: remove port", b)
+	case kind == "GCE_VM_IP_PORT" && port == 0:
+		return nil, provider.Errorf(provider.Invalid, "gce: %s has no default port: set port", b)
+	}
+	members := map[string]member{}
+	withHealth := &compute.NetworkEndpointGroupsListEndpointsRequest{HealthStatus: "SHOW"}
+	list := b.api.NetworkEndpointGroups.ListNetworkEndpoints(b.project, b.zone, b.name, withHealth)
+	return members, list.Pages(ctx, func(page *compute.NetworkEndpointGroupsListNetworkEndpoints) error {
+		for _, item := range page.Items {
+			if e := item.NetworkEndpoint; e != nil && cmp.Or(e.Port, group.DefaultPort) == port {
+				members[base(e.Instance)] = member{health: b.healthIn(item.Healths), endpoint: e}
+			}
+		}
+		return nil
+	})
+}
+
+// healthIn picks this service's result. Other services may use the same group.
+func (b backend) healthIn(results []*compute.HealthStatusForNetworkEndpoint) string {
+	for _, h := range results {
+		if h.BackendService != nil && path(h.BackendService.BackendService) == path(b.service.SelfLink) {
+			return h.HealthState
+		}
+	}
+	return ""
+}
+
+func (b backend) instances(ctx context.Context) (map[string]member, error) {
+	if b.port != 0 {
+		return nil, provider.Errorf(provider.Invalid, "gce: %s is an instance group, which sets the port itself: remove port", b)
+	}
+	members := map[string]member{}
+	list := b.api.InstanceGroups.ListInstances(b.project, b.zone, b.name, &compute.InstanceGroupsListInstancesRequest{})
+	err := list.Pages(ctx, func(page *compute.InstanceGroupsListInstances) error {
+		for _, item := range page.Items {
+			members[base(item.Instance)] = member{}
+		}
+		return nil
+	})
+	if err != nil || len(members) == 0 {
+		return nil, err
+	}
+	results, err := b.health(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range results.HealthStatus {
+		// An instance may have a result for each port or forwarding rule. The worst counts.
+		if m, ok := members[base(h.Instance)]; ok && m.health != "UNHEALTHY" {
+			members[base(h.Instance)] = member{health: h.HealthState}
+		}
+	}
+	return members, nil
+}
+
+func (b backend) health(ctx context.Context) (*compute.BackendServiceGroupHealth, error) {
+	group := &compute.ResourceGroupReference{Group: b.link}
+	if b.service.Region != "" {
+		return b.api.RegionBackendServices.GetHealth(b.project, base(b.service.Region), b.service.Name, group).Context(ctx).Do()
+	}
+	return b.api.BackendServices.GetHealth(b.project, b.service.Name, group).Context(ctx).Do()
+}
+
+func (b backend) add(ctx context.Context, instance string) (*compute.Operation, error) {
+	if b.hasEndpoints() {
+		endpoint := &compute.NetworkEndpoint{Instance: instance, Port: b.port}
+		request := &compute.NetworkEndpointGroupsAttachEndpointsRequest{NetworkEndpoints: []*compute.NetworkEndpoint{endpoint}}
+		return b.api.NetworkEndpointGroups.AttachNetworkEndpoints(b.project, b.zone, b.name, request).Context(ctx).Do()
+	}
+	request := &compute.InstanceGroupsAddInstancesRequest{Instances: b.refer(instance)}
+	return b.api.InstanceGroups.AddInstances(b.project, b.zone, b.name, request).Context(ctx).Do()
+}
+
+func (b backend) remove(ctx context.Context, instance string, endpoint *compute.NetworkEndpoint) (*compute.Operation, error) {
+	if b.hasEndpoints() {
+		request := &compute.NetworkEndpointGroupsDetachEndpointsRequest{NetworkEndpoints: []*compute.NetworkEndpoint{endpoint}}
+		return b.api.NetworkEndpointGroups.DetachNetworkEndpoints(b.project, b.zone, b.name, request).Context(ctx).Do()
+	}
+	request := &compute.InstanceGroupsRemoveInstancesRequest{Instances: b.refer(instance)}
+	return b.api.InstanceGroups.RemoveInstances(b.project, b.zone, b.name, request).Context(ctx).Do()
+}
+
+func (b backend) refer(instance string) []*compute.InstanceReference {
+	return []*compute.InstanceReference{{Instance: "projects/" + b.project + "/zones/" + b.zone + "/instances/" + instance}}
+}
