@@ -61,6 +61,7 @@ type Server struct {
 	filters    table[armnetwork.SecurityGroup]
 	sources    table[armnetwork.ApplicationSecurityGroup]
 	networks   table[armnetwork.VirtualNetwork]
+	balancers  table[Balancer]
 
 	// others are resources that are only read, by their ID in lower case.
 	others map[string]any
@@ -197,6 +198,9 @@ func (c *call) serve() error {
 		Throttled(c.w, time.Minute)
 		return nil
 	}
+	if c.kind == "loadBalancers" {
+		return c.serveBalancer()
+	}
 	if client, server := c.sdkServer(); server != nil {
 		return c.dispatch(client, server)
 	}
@@ -210,15 +214,12 @@ func (c *call) serve() error {
 // action returns the permission that the call needs: the types in its path, and a verb.
 func (c *call) action() string {
 	action := c.namespace + "/" + c.kind
-	if c.r.Method == http.MethodPost {
-		return action + "/" + c.rest + "/action"
-	}
 	for i, segment := range strings.Split(c.rest, "/") {
 		if i%2 == 0 && segment != "" {
 			action += "/" + segment
 		}
 	}
-	return action + map[string]string{"GET": "/read", "PUT": "/write", "PATCH": "/write", "DELETE": "/delete"}[c.r.Method]
+	return action + map[string]string{"GET": "/read", "PUT": "/write", "PATCH": "/write", "DELETE": "/delete", "POST": "/action"}[c.r.Method]
 }
 
 // needs refuses the call with a code unless the role allows the actions.

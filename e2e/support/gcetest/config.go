@@ -61,6 +61,7 @@ type Server struct {
 	// granted are the caller's permissions, and documented those of the manual.
 	granted, documented []string
 	controls
+	balancers
 	calls      []Call
 	violations []string
 }

@@ -244,6 +244,9 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 		"compute.resourcePolicies.get": s.getPolicy, "compute.resourcePolicies.list": s.listPolicies,
 	}[c.method.ID]
 	if handler == nil {
+		handler = s.balancerHandler(c.method.ID)
+	}
+	if handler == nil {
 		s.violate("%s is not served by this test server", c.method.ID)
 		return nil, errorf(501, "notImplemented", "%s is not implemented", c.method.ID)
 	}

@@ -73,6 +73,8 @@ func (s *Server) required(c *call) []string {
 		return nil
 	case strings.HasPrefix(id, "compute.firewalls.") && c.method.HTTPMethod != "GET":
 		return append(own, "compute.networks.updatePolicy")
+	case balancerPermissions[id] != nil:
+		return balancerPermissions[id]
 	case id == "compute.images.insert":
 		return append(own, "compute.images.setLabels", "compute.disks.useReadOnly")
 	case id == "compute.instances.insert":

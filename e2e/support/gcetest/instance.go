@@ -20,6 +20,7 @@ type instance struct {
 	created, deleted time.Time
 	deleting         bool
 	resets           int
+	health           string
 	serialPort       string
 	request          *compute.Instance
 	body             map[string]any

@@ -58,7 +58,8 @@ type Project struct {
 	// Violations describes the requests that no client should send.
 	Violations []string
 
-	lastID int64
+	balancers map[int64]*Balancer
+	lastID    int64
 }
 
 // NewID returns an ID that is higher than all before.
@@ -95,6 +96,7 @@ func New(c Config) *Server {
 	s := &Server{config: c, mux: http.NewServeMux(), refilled: time.Now(), actions: map[int64]*schema.Action{}, Project: Project{
 		Servers: map[int64]*schema.Server{}, Volumes: map[int64]*schema.Volume{}, Firewalls: map[int64]*schema.Firewall{},
 		Created: map[int64]schema.ServerCreateRequest{}, Resets: map[int64]int{}, Capacity: -1, Quota: -1, Left: CallsPerHour, lastID: 1000,
+		balancers: map[int64]*Balancer{},
 	}}
 	s.stock()
 	for pattern, handle := range map[string]func(*http.Request) (any, *refusal){
@@ -107,6 +109,8 @@ func New(c Config) *Server {
 		"POST /servers/{id}/actions/create_image": s.createImage, "GET /images/{id}": s.getImage, "DELETE /images/{id}": s.deleteImage,
 		"GET /firewalls": s.listFirewalls, "POST /firewalls": s.createFirewall, "PUT /firewalls/{id}": s.updateFirewall,
 		"DELETE /firewalls/{id}": s.deleteFirewall, "POST /firewalls/{id}/actions/set_rules": s.setRules,
+		"GET /load_balancers": s.listBalancers, "POST /load_balancers/{id}/actions/add_target": s.addTarget,
+		"POST /load_balancers/{id}/actions/remove_target": s.removeTarget,
 		"/": func(*http.Request) (any, *refusal) { return nil, violation("there is no such route") },
 	} {
 		s.mux.HandleFunc(strings.Replace(pattern, " /", " /v1/", 1), func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, handle) })

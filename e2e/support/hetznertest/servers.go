@@ -197,6 +197,9 @@ func (s *Server) deleteServer(r *http.Request) (any, *refusal) {
 // remove detaches a server's volumes, and deletes it with the primary IPs that were created for it.
 func (s *Server) remove(server *schema.Server) {
 	delete(s.Servers, server.ID)
+	for _, b := range s.balancers {
+		b.drop(server.ID)
+	}
 	for _, id := range server.Volumes {
 		s.Volumes[id].Server = nil
 	}

@@ -265,7 +265,9 @@ func (c *cloud) id(kind string) string {
 
 func (c *cloud) token(*http.Request, object) any {
 	var catalog []object
-	for kind, path := range map[string]string{"compute": "compute/v2.1", "network": "network", "image": "image", "volumev3": "volume/v3/p"} {
+	for kind, path := range map[string]string{
+		"compute": "compute/v2.1", "network": "network", "image": "image", "volumev3": "volume/v3/p", "load-balancer": "balancer",
+	} {
 		catalog = append(catalog, object{"type": kind, "name": kind, "endpoints": []object{
 			{"interface": "public", "region": "one", "region_id": "one", "url": "http://cloud/" + path},
 		}})
