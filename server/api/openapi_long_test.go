@@ -55,7 +55,7 @@ const sandboxObjects = `
 `
 
 func newSandbox(t *testing.T) *sandbox {
-	install := exec.CommandContext(t.Context(), "../../tools/openapi-tools")
+	install := exec.CommandContext(t.Context(), "../../tools/python-tools", "openapi-tools")
 	install.Stderr = os.Stderr
 	tools, err := install.Output()
 	s := &sandbox{cluster: newCluster(t), tools: strings.TrimSpace(string(tools)), dir: t.TempDir()}
