@@ -6,6 +6,7 @@
 //   - systemd-resolved: a drop-in routes the zones to the stub. If resolv.conf links to resolved's upstream list, which
 //     bypasses routing, it is relinked to resolved's own stub. Resolved also sends names without a route to the stub,
 //     so zones come and go without a restart. Only a new zone that the machine uses causes one, in the machine's turn.
+//     The stub replaces other servers of resolved's global list, and forwards to them.
 //   - resolvconf (Debian's or openresolv): the stub is added first in the administrator's part of the configuration.
 //   - NetworkManager: it is configured to leave resolv.conf alone, which becomes a regular file.
 //   - Anything else: resolv.conf becomes a regular file that names the stub.

@@ -37,6 +37,8 @@ type facts struct {
 	conf string
 	// uplinks is the content of /run/systemd/resolve/resolv.conf.
 	uplinks string
+	// displaced are the global servers that the drop-in takes out of systemd-resolved, and so out of uplinks.
+	displaced []netip.Addr
 	// manager is NetworkManager's private copy of resolv.conf. unmanaged means that the agent stopped it writing the real one.
 	manager   string
 	unmanaged bool
@@ -89,7 +91,10 @@ func upstreams(f facts, m mode) []netip.Addr {
 		return slices.DeleteFunc(nameservers(text), func(a netip.Addr) bool { return a == stub || ofResolved(a) })
 	}
 	list := others(from[m])
-	if len(list) == 0 && m != resolved && m != resolvedAround {
+	if m == resolved || m == resolvedAround {
+		return slices.Concat(f.displaced, without(list, f.displaced))
+	}
+	if len(list) == 0 {
 		list = others(f.conf)
 	}
 	return list

@@ -236,6 +236,9 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 		}
 		*runs = u.Runs()
 	}
+	if f.resolvedRuns {
+		f.displaced = displaced(r.earlierSettings())
+	}
 	dir, base, err := conffile.Parent(r.host, confPath, false)
 	if err != nil {
 		return facts{}, err

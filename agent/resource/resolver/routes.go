@@ -17,16 +17,20 @@ import (
 const unroutedPath = "/run/provisionr-agent/unrouted-zones"
 
 const (
-	dropInHead  = "# Managed by provisionr-agent.\n[Resolve]\nDNS=127.0.0.62\n"
+	dropInHead  = "# Managed by provisionr-agent.\n[Resolve]\n"
 	routePrefix = "Domains=~"
 	// maxDropIn bounds what is read of the drop-in and of unroutedPath.
 	maxDropIn = 4 << 20
 )
 
 // dropIn renders the resolved.conf(5) that routes the zones to the stub.
-func dropIn(zones []string) []byte {
+func dropIn(f facts, zones []string) []byte {
 	var b strings.Builder
 	b.WriteString(dropInHead)
+	if len(f.displaced) > 0 {
+		b.WriteString("DNS=\n") // empties the list
+	}
+	b.WriteString("DNS=" + stub.String() + "\n")
 	for _, z := range zones {
 		b.WriteString(routePrefix + z + "\n")
 	}
@@ -34,14 +38,14 @@ func dropIn(zones []string) []byte {
 }
 
 // routedZones returns the zones that the running systemd-resolved sends to the stub alone. ok is false if it may not know the stub at all,
-// because the drop-in is missing or not the agent's.
-func (r *resolver) routedZones() (zones []string, ok bool, err error) {
+// because the drop-in is missing, is not the agent's, or was written for other global servers.
+func (r *resolver) routedZones(f facts) (zones []string, ok bool, err error) {
 	text, err := r.read(dropInPath)
 	if err != nil {
 		return nil, false, err
 	}
-	zones = strings.Fields(strings.ReplaceAll(strings.TrimPrefix(text, dropInHead), routePrefix, ""))
-	if string(dropIn(zones)) != text {
+	zones = strings.Fields(strings.ReplaceAll(strings.TrimPrefix(text, string(dropIn(f, nil))), routePrefix, ""))
+	if string(dropIn(f, zones)) != text {
 		return nil, false, nil
 	}
 	text, err = r.read(unroutedPath)
@@ -57,18 +61,18 @@ func (r *resolver) read(path string) (string, error) {
 	return string(b), err
 }
 
-func without(list, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(others, s) })
+func without[T comparable](list, others []T) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(s T) bool { return slices.Contains(others, s) })
 }
 
 // planRoutes plans the drop-in. systemd-resolved reads it only when it restarts, which loses the queries in flight, so a new zone waits
 // for the next boot unless this machine needs its route.
 func (r *resolver) planRoutes(p *plan, f facts) error {
-	routed, known, err := r.routedZones()
+	routed, known, err := r.routedZones(f)
 	if err != nil {
 		return err
 	}
-	p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: dropInPath, Content: dropIn(r.zones)})
+	p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: dropInPath, Content: dropIn(f, r.zones)})
 	p.reload = func(ctx context.Context) error {
 		if err := r.host.Units.ReloadOrRestart(ctx, unit); err != nil {
 			return err
@@ -81,7 +85,7 @@ func (r *resolver) planRoutes(p *plan, f facts) error {
 	unrouted := without(r.zones, routed)
 	p.quiet = []conffile.File{
 		{Path: unroutedPath, Content: []byte(strings.Join(unrouted, "\n")), Absent: len(unrouted) == 0},
-		{Path: dropInPath, Content: dropIn(r.zones)},
+		{Path: dropInPath, Content: dropIn(f, r.zones)},
 	}
 	if len(unrouted) > 0 {
 		p.needed = r.neededZone(routed, unrouted, searchDomains(f.uplinks))

@@ -1,6 +1,7 @@
 package resolver
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ func routedMachine(t *testing.T) (*host.Host, *hosttest.Units) {
 	h, units, write := machine(t, "active")
 	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
 	write("run/systemd/resolve/resolv.conf", "nameserver 10.0.0.1\nsearch corp.example\n")
-	write(dropInPath, string(dropIn([]string{"0.0.10.in-addr.arpa", "example.internal"})))
+	write(dropInPath, string(dropIn(facts{}, []string{"0.0.10.in-addr.arpa", "example.internal"})))
 	return h, units
 }
 
@@ -48,7 +49,7 @@ func TestZonesComeAndGoWithoutARestart(t *testing.T) {
 		if err := r.Apply(t.Context()); err != nil || !converged(t, r) {
 			t.Fatalf("with %v: not converged: %v", zones, err)
 		}
-		if got, want := read(t, h, dropInPath), string(dropIn(r.zones)); got != want {
+		if got, want := read(t, h, dropInPath), string(dropIn(facts{}, r.zones)); got != want {
 			t.Errorf("with %v the next boot finds %q, want %q", zones, got, want)
 		}
 	}
@@ -95,6 +96,45 @@ func TestNeighboursDoNotDecideWhichZonesAreUsed(t *testing.T) {
 		s.Members = map[string][]*agentv1.Member{"web": members}
 		if got := usedNames(s); !slices.Equal(got, want) {
 			t.Errorf("with %v: uses %v, want %v", members, got, want)
+		}
+	}
+}
+
+// An earlier agent has added its stub to the list that Hetzner's first boot wrote.
+func TestGlobalServersStayUpstreamsBehindTheStub(t *testing.T) {
+	h, units, write := machine(t, "active")
+	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
+	write("usr/lib/systemd/resolved.conf.d/hetzner.conf", "[Resolve]\nDNS=192.0.2.9\n")
+	write("etc/systemd/resolved.conf.d/hetzner.conf", "[Resolve]\nDNS=192.0.2.1\n")
+	write(dropInPath, string(dropIn(facts{}, []string{"0.0.10.in-addr.arpa", "example.internal"})))
+	write(uplinkPath, "nameserver 192.0.2.1\nnameserver 127.0.0.62\nnameserver 10.0.0.1\n")
+	settle(t, h)
+	if got := read(t, h, dropInPath); !strings.Contains(got, "\nDNS=\nDNS=127.0.0.62\n") {
+		t.Errorf("the stub is not the only global server: %q", got)
+	}
+	write(uplinkPath, "nameserver 127.0.0.62\nnameserver 10.0.0.1\n") // as resolved does after the restart
+	if err := withZones(h, "10.0.0.3", "other.internal").Apply(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := read(t, h, UpstreamsPath); got != "192.0.2.1\n10.0.0.1\n" || len(units.Log()) != 1 {
+		t.Errorf("upstreams %q after %v; want both, and one restart", got, units.Log())
+	}
+}
+
+func TestOnlyServersThatTheStubCanAskAreDisplaced(t *testing.T) {
+	for settings, want := range map[string]string{
+		"#DNS=192.0.2.1\nFallbackDNS=192.0.2.2":   "[]",
+		"DNS=192.0.2.1\n DNS = fd00::1#ns.test":   "[192.0.2.1 fd00::1]",
+		"DNS=192.0.2.1\nDNS=\nDNS=192.0.2.2":      "[192.0.2.2]",
+		"DNS=127.0.0.62 127.0.0.53":               "[]",
+		"DNS=192.0.2.1 127.0.0.1:8600":            "[]",
+		"DNS=192.0.2.1%eth1":                      "[]",
+		"DNS=192.0.2.1\nDNSOverTLS=yes":           "[]",
+		"DNS=192.0.2.1\nDNSOverTLS=opportunistic": "[]",
+		"DNS=192.0.2.1\nDNSOverTLS=no":            "[192.0.2.1]",
+	} {
+		if got := fmt.Sprint(displaced(settings)); got != want {
+			t.Errorf("%q displaces %s, want %s", settings, got, want)
 		}
 	}
 }

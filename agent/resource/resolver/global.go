@@ -1,0 +1,68 @@
+package resolver
+
+import (
+	"maps"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// earlierSettings returns what systemd-resolved reads before the agent's drop-in (resolved.conf(5), "Configuration Directories and
+// Precedence"). It is empty if a part cannot be read, so that no unknown server is displaced.
+func (r *resolver) earlierSettings() (settings string) {
+	byName := map[string]string{"": "/etc/systemd/resolved.conf"}
+	for _, top := range []string{"/usr/lib", "/usr/local/lib", "/run", "/etc"} {
+		dir := top + "/systemd/resolved.conf.d"
+		names, err := conffile.List(r.host, dir, "*.conf")
+		if err != nil {
+			return ""
+		}
+		for _, name := range names {
+			if name < path.Base(dropInPath) {
+				byName[name] = dir + "/" + name
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		part, err := r.read(byName[name])
+		if err != nil {
+			return ""
+		}
+		settings += part + "\n"
+	}
+	return settings
+}
+
+// displaced returns the servers that the stub replaces in systemd-resolved's global list. Resolved keeps to one server of a list for as
+// long as it answers, so a stub behind them would never be asked. There are none if the stub cannot ask them as resolved does: over TLS,
+// at another port or through one interface.
+func displaced(settings string) (servers []netip.Addr) {
+	var words []string
+	encrypted := false
+	for line := range strings.Lines(settings) {
+		key, value, _ := strings.Cut(line, "=")
+		switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
+		case key == "DNSOverTLS":
+			encrypted, _ = text.Truth(value)
+		case key == "DNS" && value == "":
+			words = nil
+		case key == "DNS":
+			words = append(words, strings.Fields(value)...)
+		}
+	}
+	for _, word := range words {
+		address, _, _ := strings.Cut(word, "#") // the name for TLS
+		server, err := netip.ParseAddr(address)
+		if err != nil || encrypted {
+			return nil
+		}
+		if server != stub && !ofResolved(server) {
+			servers = append(servers, server)
+		}
+	}
+	return servers
+}
