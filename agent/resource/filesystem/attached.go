@@ -51,6 +51,15 @@ func attachedNumbers(root *os.Root, names []string, identify func(*os.File) ([]b
 		}
 		_ = dev.Close() // only read
 	}
+	// A number that two disks claim, such as one LUN on two controllers, identifies neither.
+	claims := make(map[int]string)
+	for _, name := range names {
+		n := numbers[name]
+		if other, ok := claims[n]; ok && n > 0 {
+			numbers[name], numbers[other] = unnumbered, unnumbered
+		}
+		claims[n] = name
+	}
 	return numbers
 }
 

@@ -13,9 +13,12 @@ const (
 	azureAssetTag = "7783-7084-3265-9085-8269-3286-77"
 	// NVMe model names of managed and of local disks.
 	azureManaged, azureLocal = "MSFT NVMe Accelerator v1.0", "Microsoft NVMe Direct Disk"
-	// The VMBus IDs of SCSI controllers: that of root and resource disk, that of the data disks, and the resource disk's in generation 1.
-	azureSystem, azureData, azureResource = "f8b3781a-", "f8b3781b-", "00000000-0001-"
+	// The VMBus IDs of SCSI controllers: that of root and resource disk, and the resource disk's in generation 1.
+	azureSystem, azureResource = "f8b3781a-", "00000000-0001-"
 )
+
+// azureData matches the VMBus IDs of the data disks' controllers.
+var azureData = regexp.MustCompile(`^f8b3781[bcd]-`)
 
 // scsiPath captures the controller and the LUN in a disk's path below /sys/devices.
 var scsiPath = regexp.MustCompile(`/([-0-9a-f]{36})/host\d+/target[\d:]+/\d+:\d+:\d+:(\d+)/block/`)
@@ -35,7 +38,7 @@ func azureDisk(root *os.Root, name string) (position int, temporary bool) {
 		return 0, strings.HasPrefix(model, azureLocal)
 	}
 	lun, _ := strconv.Atoi(scsi[2])
-	if strings.HasPrefix(scsi[1], azureData) {
+	if azureData.MatchString(scsi[1]) {
 		return lun + 1, false
 	}
 	return 0, strings.HasPrefix(scsi[1], azureResource) || strings.HasPrefix(scsi[1], azureSystem) && lun == 1

@@ -24,6 +24,7 @@ func TestDisksAtAzure(t *testing.T) {
 		}
 	}
 	const system, data = "f8b3781a-1e82-4818-a1c3-63d806ec15bb", "f8b3781b-1e82-4818-a1c3-63d806ec15bb"
+	const third, fourth = "f8b3781c-1e82-4818-a1c3-63d806ec15bb", "f8b3781d-1e82-4818-a1c3-63d806ec15bb"
 	generation1 := scsi("00000000-0001-8899-0000-000000000000", "1:0:1:0")
 	byLUN := [3]string{"", "c", "b"}
 	for name, c := range map[string]struct {
@@ -33,6 +34,8 @@ func TestDisksAtAzure(t *testing.T) {
 	}{
 		"generation 2": {azureAssetTag, attached{scsi(system, "0:0:0:1"), scsi(data, "1:0:0:2"), scsi(data, "1:0:0:1")}, byLUN},
 		"generation 1": {azureAssetTag, attached{generation1, scsi(data, "3:0:0:2"), scsi(data, "3:0:0:1")}, byLUN},
+		"controllers":  {azureAssetTag, attached{generation1, scsi(third, "4:0:0:2"), scsi(fourth, "5:0:0:1")}, byLUN},
+		"a LUN twice":  {azureAssetTag, attached{scsi(data, "3:0:0:0"), scsi(third, "4:0:0:0"), scsi(data, "3:0:0:1")}, [3]string{"", "c", ""}},
 		"NVMe":         {azureAssetTag, attached{nvme(azureLocal+" v2", "1"), nvme(azureManaged, "4"), nvme(azureManaged, "3")}, byLUN},
 		"Hyper-V":      {"other", attached{generation1, scsi(data, "3:0:0:2"), scsi(data, "3:0:0:1")}, [3]string{"a", "b", "c"}},
 	} {
