@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"encoding/pem"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
@@ -103,6 +104,7 @@ func setCredentials(t *testing.T) {
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true",
 		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "",
+		"AWS_ENDPOINT_URL": "", "AWS_ENDPOINT_URL_S3": "", "AWS_CA_BUNDLE": "",
 	} {
 		t.Setenv(name, value)
 	}
@@ -119,6 +121,13 @@ func localS3(t *testing.T) string {
 func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
 	t.Run("directory", func(t *testing.T) { checkRetention(t, t.TempDir()) })
 	t.Run("s3", func(t *testing.T) { checkRetention(t, localS3(t)) })
+	t.Run("versioned", func(t *testing.T) {
+		destination := localS3(t)
+		b, _ := parseBucket(destination)
+		enable := []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+		must(b.call(t.Context(), "PUT", "?versioning", enable)).Close()
+		checkRetention(t, destination)
+	})
 }
 
 func checkRetention(t *testing.T, destination string) {
@@ -158,11 +167,56 @@ func TestUploadHasItsPartitionsHostAndAChecksum(t *testing.T) {
 		"s3.eusc-de-east-1.amazonaws.eu": {region: "eusc-de-east-1"},
 		"store.test":                     {endpoint: "https://store.test"},
 	} {
-		r := must(b.sign(t.Context(), "PUT", "/name", []byte("x")))
+		r := must(b.sign(t.Context(), must(b.configuration(t.Context())), "PUT", "/name", []byte("x")))
 		if sum := r.Header.Get("Content-MD5"); r.URL.Host != want || sum != "ndTkYSaMgDT1yFZOFVxnpg==" {
 			t.Errorf("got host %s and checksum %q, want %s and the MD5 of x", r.URL.Host, sum, want)
 		}
 	}
+}
+
+func setFile(t *testing.T, variable string, content []byte) {
+	name := t.TempDir() + "/file"
+	if err := os.WriteFile(name, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(variable, name)
+}
+
+func TestS3TrustsTheConfiguredAuthority(t *testing.T) {
+	setCredentials(t)
+	server := httptest.NewTLSServer(gofakes3.New(s3mem.New(), gofakes3.WithAutoBucket(true)).Server())
+	defer server.Close()
+	b := bucket{name: "backups", endpoint: server.URL}
+	if err := b.put(t.Context(), "name", []byte("x")); err == nil {
+		t.Error("an unknown authority is trusted")
+	}
+	setFile(t, "AWS_CA_BUNDLE", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	if err := b.put(t.Context(), "name", []byte("x")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestS3EndpointsInTheirOrder(t *testing.T) {
+	setCredentials(t)
+	expect := func(endpoint, host string) {
+		t.Helper()
+		b := bucket{name: "b", region: "eu-west-1", endpoint: endpoint}
+		if r := must(b.sign(t.Context(), must(b.configuration(t.Context())), "GET", "", nil)); r.URL.String() != "https://"+host+"/b" {
+			t.Errorf("got %s, want the host %s", r.URL, host)
+		}
+	}
+	const profile = "[default]\nendpoint_url = https://profile.test\n"
+	setFile(t, "AWS_CONFIG_FILE", []byte(profile))
+	expect("", "profile.test")
+	setFile(t, "AWS_CONFIG_FILE", []byte(profile+"services = own\n[services own]\ns3 =\n  endpoint_url = https://s3.profile.test\n"))
+	expect("", "s3.profile.test")
+	t.Setenv("AWS_ENDPOINT_URL", "https://all.test/")
+	expect("", "all.test")
+	t.Setenv("AWS_ENDPOINT_URL_S3", "https://s3.test")
+	expect("", "s3.test")
+	expect("https://own.test", "own.test")
+	t.Setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
+	expect("", "s3.eu-west-1.amazonaws.com")
 }
 
 func TestDecryptRejectsBadInput(t *testing.T) {

@@ -51,11 +51,7 @@ func parseBucket(destination string) (b bucket, ok bool) {
 
 // call returns the body of a successful response. It follows no redirects, and leaves retries to the scheduler.
 func (b bucket) call(ctx context.Context, method, resource string, body []byte) (io.ReadCloser, error) {
-	request, err := b.sign(ctx, method, resource, body)
-	if err != nil {
-		return nil, err
-	}
-	response, err := http.DefaultTransport.RoundTrip(request)
+	response, err := b.send(ctx, method, resource, body)
 	if err != nil {
 		return nil, err
 	}

@@ -11,24 +11,61 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 )
 
-// sign returns a signed path-style request. It reloads the AWS configuration, so that rotated credentials need no restart.
-func (b bucket) sign(ctx context.Context, method, resource string, body []byte) (*http.Request, error) {
-	c, err := config.LoadDefaultConfig(ctx, config.WithRegion(b.region), config.WithDefaultRegion("us-east-1"))
+// send makes one request. It reloads the AWS configuration, so that rotated credentials need no restart.
+func (b bucket) send(ctx context.Context, method, resource string, body []byte) (*http.Response, error) {
+	c, err := b.configuration(ctx)
 	if err != nil {
 		return nil, err
 	}
+	r, err := b.sign(ctx, c, method, resource, body)
+	if err != nil {
+		return nil, err
+	}
+	transport := http.DefaultTransport
+	if client, ok := c.HTTPClient.(*awshttp.BuildableClient); ok {
+		transport = client.GetTransport() // It trusts AWS_CA_BUNDLE.
+		r.Close = true                    // It is not used again.
+	}
+	return transport.RoundTrip(r)
+}
+
+func (b bucket) configuration(ctx context.Context) (aws.Config, error) {
+	return config.LoadDefaultConfig(ctx, config.WithRegion(b.region), config.WithDefaultRegion("us-east-1"))
+}
+
+// configuredEndpoint returns the endpoint that the SDK's S3 client would take, or "". The environment goes before the profile, and in each
+// the setting for S3 before that for all services.
+func configuredEndpoint(ctx context.Context, c aws.Config) string {
+	if ignore, _, _ := config.GetIgnoreConfiguredEndpoints(ctx, c.ConfigSources); ignore {
+		return ""
+	}
+	var ofProfile string
+	for _, source := range c.ConfigSources {
+		if profile, ok := source.(config.SharedConfig); ok {
+			ofProfile, _, _ = profile.GetServiceBaseEndpoint(ctx, "S3")
+		}
+	}
+	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), ofProfile, aws.ToString(c.BaseEndpoint))
+	return strings.TrimSuffix(endpoint, "/")
+}
+
+// sign returns a signed path-style request.
+func (b bucket) sign(ctx context.Context, c aws.Config, method, resource string, body []byte) (*http.Request, error) {
 	credentials, err := c.Credentials.Retrieve(ctx)
 	if err != nil {
 		return nil, err
 	}
-	endpoint := cmp.Or(b.endpoint, "https://s3."+c.Region+"."+domain(c.Region))
+	endpoint := cmp.Or(b.endpoint, configuredEndpoint(ctx, c), "https://s3."+c.Region+"."+domain(c.Region))
 	r, err := http.NewRequestWithContext(ctx, method, endpoint+"/"+b.name+resource, bytes.NewReader(body))
 	if err != nil {
 		return nil, err

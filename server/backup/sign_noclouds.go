@@ -8,6 +8,6 @@ import (
 	"net/http"
 )
 
-func (bucket) sign(context.Context, string, string, []byte) (*http.Request, error) {
+func (bucket) send(context.Context, string, string, []byte) (*http.Response, error) {
 	return nil, errors.New("this server was built without S3: use a release, or `make build`")
 }
