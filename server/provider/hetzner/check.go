@@ -37,6 +37,12 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 	}
 	f.Unknown(provider.Quota, "servers, primary IPs and volumes", "the API does not tell the limits: "+limitsRemedy)
 
+	// hetznercloud/terraform-provider-hcloud, issue 1074.
+	if !w.GetPlacement().GetPublicAddress() {
+		f.Warn(provider.Route, "first boot", "without a public address, an image may wait four minutes or more for its network",
+			"give the pool a safety.bootDeadline of 20m")
+	}
+
 	const out = "package mirrors"
 	n, err := p.network(ctx, w.GetNetwork().GetSpec())
 	if err != nil {

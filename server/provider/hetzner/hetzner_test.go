@@ -284,6 +284,19 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestCheckWarnsOfASlowPrivateBoot(t *testing.T) {
+	inCloud(t, func(t *testing.T, _ *cloud, p *Provider) {
+		for _, public := range []bool{false, true} {
+			w := newWish()
+			w.Placement = &provisionrv1.Placement{PublicAddress: public}
+			slow := func(f *provisionrv1.ProviderFinding) bool { return f.GetSubject() == "first boot" }
+			if warned := slices.ContainsFunc(p.Check(t.Context(), w, nil), slow); warned == public {
+				t.Errorf("public address: %t, warned: %t", public, warned)
+			}
+		}
+	})
+}
+
 func TestAccountFollowsTheNamedToken(t *testing.T) {
 	inCloud(t, func(t *testing.T, c *cloud, p *Provider) {
 		lab := c.open(t, cluster, "", func(c *Config) {
