@@ -1,7 +1,7 @@
 # Web servers on Amazon EC2: spot instances when available, in two zones of the default VPC.
 #
 # The servers' credentials come from the AWS SDK's default chain (environment, shared files, instance profile).
-# docs/providers.md lists the permissions they need.
+# `provisionr provider policy aws` prints the permissions they need.
 #
 #   provisionr plan -f examples/aws.yaml      # shows image, type, price class, subnets and firewall changes
 apiVersion: provisionr/v1

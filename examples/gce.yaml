@@ -1,6 +1,6 @@
 # Web servers on Google Compute Engine, in any zone of a region.
 #
-# The servers' credentials are the application default credentials. docs/providers.md lists the permissions they need.
+# The servers' credentials are the application default credentials. `provisionr provider policy gce` prints the permissions they need.
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: google}

@@ -20,7 +20,7 @@ type microsoft struct{ *azuretest.Server }
 // newMicrosoft returns an Azure with the documented permissions. For two seeds in three its first zone has no capacity, so that
 // launches leave reserved interfaces and failed VMs.
 func newMicrosoft(t *testing.T, seed uint64) vendor {
-	actions, _ := azuretest.Documented(t)
+	actions, _ := azuretest.Documented()
 	takes := between(rand.New(rand.NewPCG(seed, 0xa2)), 0, 8*time.Second)
 	server := azuretest.New(azuretest.Config{Actions: actions, Lag: 3 * time.Second, Takes: takes})
 	if seed%3 != 1 {

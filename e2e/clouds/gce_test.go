@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/provider"
@@ -41,10 +42,7 @@ func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 	if err != nil {
 		t.Fatal(err)
 	}
-	basic, _, err := gcetest.Documented()
-	if err != nil {
-		t.Fatal(err)
-	}
+	basic := permissions.GCE.With().Names()
 	return func(t *testing.T, seed uint64) vendor {
 		t.Helper()
 		dice := rand.New(rand.NewPCG(seed, 0x6ce))

@@ -3,45 +3,19 @@ package azuretest
 import (
 	"encoding/json"
 	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8"
+
+	"github.com/provisionr/provisionr/internal/permissions"
 )
 
-var actionForm = regexp.MustCompile(`(Microsoft\.\w+/[\w/]+)(?:\{([\w/,]+)\})?`)
-
-// Documented returns the actions that docs/azure.md lists for every pool, and those in its table for some.
-func Documented(t testing.TB) (always, sometimes []string) {
-	t.Helper()
-	dir, _ := os.Getwd()
-	page, err := os.ReadFile(filepath.Join(dir, "docs/azure.md"))
-	for ; err != nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		page, err = os.ReadFile(filepath.Join(filepath.Dir(dir), "docs/azure.md"))
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Permissions\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for line := range strings.Lines(section) {
-		for _, match := range actionForm.FindAllStringSubmatch(line, -1) {
-			for verb := range strings.SplitSeq(match[2], ",") {
-				if strings.HasPrefix(line, "|") {
-					sometimes = append(sometimes, match[1]+verb)
-				} else {
-					always = append(always, match[1]+verb)
-				}
-			}
-		}
-	}
-	if len(always) == 0 {
-		t.Fatalf("docs/azure.md lists no permissions: %v", err)
-	}
-	return always, sometimes
+// Documented returns the actions that `provider policy azure` prints for every pool, and with all features.
+func Documented() (always, all []string) {
+	return permissions.Azure.With().Names(), permissions.Azure.Names()
 }
 
 // Violations returns the requests that no correct client sends.

@@ -2,62 +2,20 @@ package ec2test
 
 import (
 	"path"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/internal/permissions"
 )
 
-// Manual holds the permissions that the section "aws" of docs/providers.md tells users to grant.
-type Manual struct {
-	// Basic is what every pool needs.
-	Basic []string
-	// Optional has the rows of the table, by their first cell.
-	Optional map[string][]string
-}
-
-var actionName = regexp.MustCompile(`\b[a-z][a-z0-9]+:[A-Z][A-Za-z]+\*?`)
-
-// ReadManual reads the indented block and the table of the section.
-func ReadManual(tb testing.TB) Manual {
-	tb.Helper()
-	_, section, _ := strings.Cut(doctest.Page(tb, "providers.md"), "\n## aws\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	m := Manual{Optional: map[string][]string{}}
-	for line := range strings.Lines(section) {
-		actions := actionName.FindAllString(line, -1)
-		switch {
-		case strings.HasPrefix(line, "    "):
-			m.Basic = append(m.Basic, actions...)
-		case strings.HasPrefix(line, "|") && len(actions) > 0:
-			m.Optional[strings.TrimSpace(strings.Split(line, "|")[1])] = actions
-		}
-	}
-	if len(m.Basic) == 0 {
-		tb.Fatal("docs/providers.md has no policy for aws")
-	}
-	return m
-}
-
-// Documented returns the manual's basic policy and, for each feature, the one row that mentions it.
+// Documented returns the actions that `provider policy aws` prints with these features.
 func Documented(tb testing.TB, features ...string) []string {
 	tb.Helper()
-	m := ReadManual(tb)
-	for _, feature := range features {
-		rows := 0
-		for use, actions := range m.Optional {
-			if strings.Contains(use, feature) {
-				m.Basic = append(m.Basic, actions...)
-				rows++
-			}
-		}
-		if rows != 1 {
-			tb.Fatalf("docs/providers.md has %d rows of permissions for %q, want 1", rows, feature)
-		}
+	table := permissions.AWS.With(features...)
+	if len(table.Features()) != len(features) {
+		tb.Fatalf("not all of %q are features of the policy", features)
 	}
-	return m.Basic
+	return table.Names()
 }
 
 // Enforce allows only these actions, such as ec2:RunInstances or kms:ReEncrypt*, on all resources. A refusal is also a violation,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/e2e/support/memnet"
+	"github.com/provisionr/provisionr/internal/permissions"
 )
 
 // Config of a server. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.
@@ -79,10 +80,7 @@ func New(c Config) (*Server, error) {
 			return nil, err
 		}
 	}
-	_, documented, err := Documented()
-	if err != nil {
-		return nil, err
-	}
+	documented := permissions.GCE.Names()
 	s := &Server{
 		granted: documented, documented: documented,
 		config: c, model: c.Model, catalog: newCatalog(c.Project),

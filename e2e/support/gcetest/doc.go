@@ -6,7 +6,7 @@
 // operations that go from PENDING over RUNNING to DONE and carry their errors inside, request ids that replay their operation, filters,
 // pages, lists that lag, quotas, stock-outs, preemption and maintenance.
 //
-// It enforces IAM. The caller has the permissions that docs/providers.md names, until SetPermissions gives it fewer.
+// It enforces IAM. The caller has all permissions that `provider policy` can print, until SetPermissions gives it fewer.
 //
 // Changes due between two requests are computed from the clock at the second one. The server therefore also works in a testing/synctest
 // bubble, where Config.Pipe provides in-memory connections.

@@ -3,9 +3,6 @@ package gcetest
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,47 +10,16 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// permission matches one in the manual, where compute.disks.{get,use} stands for two.
-var permission = regexp.MustCompile(`\b((?:compute|iam)\.[a-zA-Z]+\.)(?:\{([a-zA-Z,]+)\}|([a-zA-Z]+))`)
-
-// Documented reads the permissions from the section gce of docs/providers.md, in the nearest docs directory above the test's package.
-// The basic ones are its indented lines. all also has those of its table.
-func Documented() (basic, all []string, err error) {
-	dir, err := os.Getwd()
-	var page []byte
-	for ; page == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		page, err = os.ReadFile(filepath.Join(dir, "docs", "providers.md"))
-	}
-	_, section, _ := strings.Cut(string(page), "\n## gce\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	for line := range strings.Lines(section) {
-		for _, m := range permission.FindAllStringSubmatch(line, -1) {
-			for verb := range strings.SplitSeq(m[2]+m[3], ",") {
-				if strings.HasPrefix(line, "    ") {
-					basic = append(basic, m[1]+verb)
-				}
-				if strings.HasPrefix(line, "    ") || strings.HasPrefix(line, "|") {
-					all = append(all, m[1]+verb)
-				}
-			}
-		}
-	}
-	if len(basic) == 0 {
-		return nil, nil, errors.Join(errors.New("docs/providers.md names no permissions for gce"), err)
-	}
-	return basic, all, nil
-}
-
 // SetPermissions replaces what the caller may do, in every project.
 func (s *Server) SetPermissions(granted []string) { s.locked(func() { s.granted = granted }) }
 
-// authorize refuses a call that needs a permission which is not granted. One that the manual lacks is also a violation.
+// authorize refuses a call that needs a permission which is not granted. One that no policy has is also a violation.
 func (s *Server) authorize(c *call) *apiError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range s.required(c) {
 		if !slices.Contains(s.documented, name) {
-			s.violate("%s needs the permission %s, which docs/providers.md does not name", c.method.ID, name)
+			s.violate("%s needs the permission %s, which `provider policy` does not name", c.method.ID, name)
 		}
 		if !slices.Contains(s.granted, name) {
 			return errorf(403, "forbidden", "Required '%s' permission for 'projects/%s'", name, c.path["project"])

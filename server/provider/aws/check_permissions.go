@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 	"github.com/aws/aws-sdk-go-v2/service/ssm"
 
+	iam "github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -19,8 +20,6 @@ import (
 type probe struct {
 	action string
 	send   func(context.Context) error
-	// unused names what an optional action is for, if the wish does not use that.
-	unused string
 	// standIn says that the request names a resource that does not exist, because the cluster has none of its kind.
 	standIn bool
 }
@@ -32,14 +31,6 @@ func probeOf[In, Out, Options any](action string, call func(context.Context, *In
 	}}
 }
 
-// onlyFor makes the action optional, unless the wish needs it.
-func (p probe) onlyFor(use string, needed bool) probe {
-	if !needed {
-		p.unused = use
-	}
-	return p
-}
-
 // on records the resources that the request names.
 func (p probe) on(ids ...string) probe {
 	p.standIn = slices.ContainsFunc(ids, isStandIn)
@@ -49,7 +40,7 @@ func (p probe) on(ids ...string) probe {
 // refusedAction finds the action in an UnauthorizedOperation's message. It may be one that the request's own depends on.
 var refusedAction = regexp.MustCompile(`not authorized to perform: ([a-z0-9]+:[A-Za-z]+)`)
 
-// permissions reports each action of the documented policy.
+// permissions reports each action of the policy.
 func (c *checkup) permissions(ctx context.Context) {
 	probes := c.reads()
 	if c.foreign {
@@ -72,7 +63,7 @@ func (c *checkup) permissions(ctx context.Context) {
 	for i, p := range probes {
 		c.judge(ctx, p, answers[i], refusals[p.action])
 	}
-	if slices.ContainsFunc(append([]*provisionrv1.Disk{c.wish.GetHardware().GetRootDisk()}, c.wish.GetHardware().GetDisks()...), hasKey) {
+	if iam.DiskKeys.UsedBy(c.wish) {
 		c.findings.Unknown(provider.Permission, "kms:*", "EC2 tries a disk's key only after it has launched the instance")
 	}
 	if c.wish.GetSpot() != nil {
@@ -80,7 +71,15 @@ func (c *checkup) permissions(ctx context.Context) {
 	}
 }
 
-func hasKey(d *provisionrv1.Disk) bool { return d.GetKey() != "" }
+// needs reports whether the wish's machines cannot do without a feature.
+func (c *checkup) needs(f *iam.Feature) bool {
+	if f != iam.ImageParameter {
+		return f.UsedBy(c.wish)
+	}
+	image := c.wish.GetImage()
+	defaultDebian := image.GetId()+image.GetName()+image.GetOwner() == "" && c.wish.GetOs().GetDistribution() == "debian"
+	return image.GetParameter() != "" || defaultDebian && publishers["debian"].ownerIn(c.config.Spec.GetRegion()) == ""
+}
 
 // judge records the answer to a probe. refused says that this or another answer refused its action.
 func (c *checkup) judge(ctx context.Context, p probe, answer error, refused bool) {
@@ -88,9 +87,9 @@ func (c *checkup) judge(ctx context.Context, p probe, answer error, refused bool
 	if p.standIn {
 		remedy += "; ignore this if it is allowed for resources tagged " + provider.TagCluster + ", since there is none to try it on"
 	}
-	switch {
-	case refused && p.unused != "":
-		c.findings.Warn(provider.Permission, p.action, "refused; it is needed only for "+p.unused, remedy)
+	switch feature := iam.AWS.FeatureOf(p.action); {
+	case refused && !c.needs(feature):
+		c.findings.Warn(provider.Permission, p.action, "refused; it is needed only for "+feature.Use, remedy)
 	case refused:
 		c.findings.Missing(provider.Permission, p.action, "refused", remedy)
 	case answer == nil, hasCode(answer, "DryRunOperation", "ParameterNotFound", "NoSuchResourceException"):
@@ -105,39 +104,31 @@ func (c *checkup) judge(ctx context.Context, p probe, answer error, refused bool
 // reads returns the probes of the actions that only read.
 func (c *checkup) reads() []probe {
 	e, dry := c.ec2, awssdk.Bool(true)
-	placement := c.wish.GetPlacement()
 	probes := []probe{
 		probeOf("ec2:DescribeImages", e.DescribeImages, &ec2.DescribeImagesInput{DryRun: dry, Owners: []string{"self"}}),
 		probeOf("ec2:DescribeInstances", e.DescribeInstances, &ec2.DescribeInstancesInput{DryRun: dry}),
 		probeOf("ec2:DescribeInstanceStatus", e.DescribeInstanceStatus, &ec2.DescribeInstanceStatusInput{DryRun: dry}),
 		probeOf("ec2:DescribeInstanceTypeOfferings", e.DescribeInstanceTypeOfferings, &ec2.DescribeInstanceTypeOfferingsInput{DryRun: dry}),
 		probeOf("ec2:DescribeInstanceTypes", e.DescribeInstanceTypes, &ec2.DescribeInstanceTypesInput{DryRun: dry}),
-		probeOf("ec2:DescribeKeyPairs", e.DescribeKeyPairs, &ec2.DescribeKeyPairsInput{DryRun: dry}).
-			onlyFor("checking placement.keyPair", placement.GetKeyPair() != ""),
+		probeOf("ec2:DescribeKeyPairs", e.DescribeKeyPairs, &ec2.DescribeKeyPairsInput{DryRun: dry}),
 		probeOf("ec2:DescribeNetworkInterfaces", e.DescribeNetworkInterfaces, &ec2.DescribeNetworkInterfacesInput{DryRun: dry}),
-		probeOf("ec2:DescribePlacementGroups", e.DescribePlacementGroups, &ec2.DescribePlacementGroupsInput{DryRun: dry}).
-			onlyFor("checking placement.group", placement.GetGroup() != ""),
+		probeOf("ec2:DescribePlacementGroups", e.DescribePlacementGroups, &ec2.DescribePlacementGroupsInput{DryRun: dry}),
 		probeOf("ec2:DescribeRegions", e.DescribeRegions, &ec2.DescribeRegionsInput{DryRun: dry}),
-		probeOf("ec2:DescribeRouteTables", e.DescribeRouteTables, &ec2.DescribeRouteTablesInput{DryRun: dry}).
-			onlyFor("choosing subnets by their routes", false),
+		probeOf("ec2:DescribeRouteTables", e.DescribeRouteTables, &ec2.DescribeRouteTablesInput{DryRun: dry}),
 		probeOf("ec2:DescribeSecurityGroups", e.DescribeSecurityGroups, &ec2.DescribeSecurityGroupsInput{DryRun: dry}),
 		probeOf("ec2:DescribeSpotInstanceRequests", e.DescribeSpotInstanceRequests, &ec2.DescribeSpotInstanceRequestsInput{DryRun: dry}),
 		probeOf("ec2:DescribeSubnets", e.DescribeSubnets, &ec2.DescribeSubnetsInput{DryRun: dry}),
 		probeOf("ec2:DescribeVolumes", e.DescribeVolumes, &ec2.DescribeVolumesInput{DryRun: dry}),
 		probeOf("ec2:DescribeVpcs", e.DescribeVpcs, &ec2.DescribeVpcsInput{DryRun: dry}),
-		probeOf("ec2:DescribeAddresses", e.DescribeAddresses, &ec2.DescribeAddressesInput{DryRun: dry}).
-			onlyFor("placement.publicAddresses", len(placement.GetPublicAddresses()) > 0),
+		probeOf("ec2:DescribeAddresses", e.DescribeAddresses, &ec2.DescribeAddressesInput{DryRun: dry}),
 	}
 	if c.ssm != nil {
 		os, image := c.wish.GetOs(), c.wish.GetImage()
-		byDefault := image.GetId()+image.GetName()+image.GetOwner() == "" && os.GetDistribution() == "debian" &&
-			publishers["debian"].ownerIn(c.config.Spec.GetRegion()) == ""
 		name := cmp.Or(image.GetParameter(), debianParameter(cmp.Or(os.GetRelease(), "12"), provider.Architecture(c.wish.GetHardware())))
-		probes = append(probes, probeOf("ssm:GetParameter", c.ssm.GetParameter, &ssm.GetParameterInput{Name: &name}).
-			onlyFor("image.parameter", image.GetParameter() != "" || byDefault))
+		probes = append(probes, probeOf("ssm:GetParameter", c.ssm.GetParameter, &ssm.GetParameterInput{Name: &name}))
 	}
 	if !c.foreign {
-		probes = append(probes, probe{action: "servicequotas:GetServiceQuota", unused: "this check", send: func(ctx context.Context) error {
+		probes = append(probes, probe{action: "servicequotas:GetServiceQuota", send: func(ctx context.Context) error {
 			_, err := c.quota(ctx, onDemandVCPUs.code)
 			return err
 		}})
@@ -225,10 +216,10 @@ func (c *checkup) changes(ctx context.Context) []probe {
 			&ec2.DeleteNetworkInterfaceInput{DryRun: dry, NetworkInterfaceId: &s.nic}).on(s.nic),
 		probeOf("ec2:ModifyNetworkInterfaceAttribute", e.ModifyNetworkInterfaceAttribute,
 			&ec2.ModifyNetworkInterfaceAttributeInput{DryRun: dry, NetworkInterfaceId: &s.nic, Groups: []string{s.group}}).
-			on(s.nic, s.group).onlyFor("pools with more than 60 firewall rules", false),
+			on(s.nic, s.group),
 		probeOf("ec2:AssociateAddress", e.AssociateAddress,
 			&ec2.AssociateAddressInput{DryRun: dry, AllocationId: &s.address, InstanceId: &s.instance}).
-			on(s.address, s.instance).onlyFor("placement.publicAddresses", len(c.wish.GetPlacement().GetPublicAddresses()) > 0),
+			on(s.address, s.instance),
 	)
 }
 

@@ -32,7 +32,7 @@ func (all findings) with(topic string, outcomes ...provisionrv1.ProviderFinding_
 
 // probed returns the documented actions that a check can try, and makes them the policy.
 func probed(t *testing.T, c *cloud) []string {
-	policy := ec2test.Documented(t, "60 firewall rules", "publicAddresses", "image.parameter", "identity", "provider check")
+	policy := ec2test.Documented(t, "large-firewalls", "reserved-addresses", "image-parameter", "identity", "checks")
 	c.Enforce(policy)
 	c.Expect("UnauthorizedOperation")
 	return policy

@@ -49,7 +49,7 @@ func slowSuite(t *testing.T) providertest.Config {
 // suite is the configuration of the suite for a cloud.
 func suite(t *testing.T, c *cloud) providertest.Config {
 	profiles(t)
-	c.Enforce(ec2test.Documented(t, "image.parameter", "bake")) // the first for a typo
+	c.Enforce(ec2test.Documented(t, "image-parameter", "bake")) // the first for a typo
 	c.Expect("AuthFailure")                                     // the cases about credentials
 	return providertest.Config{
 		Name: "aws", Public: true,

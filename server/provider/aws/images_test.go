@@ -80,7 +80,7 @@ func TestCheckOfAPoolThatBakes(t *testing.T) {
 	p := c.provider(t, "c1", nil)
 	poweredOff(t, c, p)
 	got := checker(t, c, p, &provisionrv1.Wish{Bakes: true})().with(provider.Permission, lacking)
-	want := ec2test.ReadManual(t).Optional["[`bake`](images.md)"]
+	want := slices.DeleteFunc(ec2test.Documented(t, "bake"), func(a string) bool { return slices.Contains(ec2test.Documented(t), a) })
 	slices.Sort(got)
 	if slices.Sort(want); len(want) == 0 || !slices.Equal(got, want) {
 		t.Errorf("missing are %q, want %q", got, want)

@@ -305,7 +305,7 @@ func TestForeign(t *testing.T) {
 		}
 	}
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "roleArn"))
+	c.Enforce(ec2test.Documented(t, "assume-role"))
 	var hosts []string
 	watch := roundTripper(func(r *http.Request) (*http.Response, error) {
 		hosts = append(hosts, r.URL.Host)

@@ -82,7 +82,7 @@ func TestDefaultImagesInOtherPartitions(t *testing.T) {
 		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "spec.image") {
 			t.Errorf("%s: got %q, %v; want a refusal", region, got, err)
 		}
-		c.Enforce(ec2test.Documented(t, "GovCloud"))
+		c.Enforce(ec2test.Documented(t, "image-parameter"))
 		c.SetParameter(debianParameter("12", "amd64"), c.AddImage(ec2test.Image{Name: "theirs"}))
 		if got, err := defaultImageName(t, c, "debian 12", "amd64"); got != "theirs" {
 			t.Errorf("%s: got %q, %v; want the parameter's", region, got, err)

@@ -46,7 +46,7 @@ func keep(gib uint32) *provisionrv1.Disk { return &provisionrv1.Disk{SizeGib: gi
 // TestDisksHaveTheAccountsKey whether they are made with the instance or after it.
 func TestDisksHaveTheAccountsKey(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "`key`"))
+	c.Enforce(ec2test.Documented(t, "disk-keys"))
 	p := c.provider(t, "c1", nil)
 	const key = "alias/machines"
 	r := requestFor(t, p, "m-1", &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{
@@ -108,7 +108,7 @@ func TestWhatIsThereByTag(t *testing.T) {
 // TestReservedAddress: a machine has it, the next of its slot gets it after it, and nobody takes it from another.
 func TestReservedAddress(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "publicAddresses"))
+	c.Enforce(ec2test.Documented(t, "reserved-addresses"))
 	p := c.provider(t, "c1", nil)
 	address := ec2test.Elastic()[0]
 	request := func(machineID string) provider.LaunchRequest {

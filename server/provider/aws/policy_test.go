@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
+	iam "github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -71,17 +72,17 @@ func TestSmallestManifestNeedsOnlyTheBasicPolicy(t *testing.T) {
 
 func TestEachFeatureNeedsItsRowAndNoMore(t *testing.T) {
 	uses := map[string]use{
-		"60 firewall rules": {rules: 70},
-		"publicAddresses":   {wish: &provisionrv1.Wish{Placement: &provisionrv1.Placement{PublicAddresses: ec2test.Elastic()[:1]}}},
-		"`key`":             {wish: &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Key: "alias/machines"}}}},
-		"image.parameter":   {wish: &provisionrv1.Wish{Image: &provisionrv1.Image{Parameter: debianParameter("12", "amd64")}}},
-		"identity":          {wish: &provisionrv1.Wish{Placement: &provisionrv1.Placement{Identity: "machines"}}},
-		"first spot":        {wish: &provisionrv1.Wish{Spot: &provisionrv1.Spot{}}},
-		"bake":              {bakes: true},
-		"roleArn":           {role: "arn:aws:iam::123456789012:role/provisionr"},
+		"large-firewalls":    {rules: 70},
+		"reserved-addresses": {wish: &provisionrv1.Wish{Placement: &provisionrv1.Placement{PublicAddresses: ec2test.Elastic()[:1]}}},
+		"disk-keys":          {wish: &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Key: "alias/machines"}}}},
+		"image-parameter":    {wish: &provisionrv1.Wish{Image: &provisionrv1.Image{Parameter: debianParameter("12", "amd64")}}},
+		"identity":           {wish: &provisionrv1.Wish{Placement: &provisionrv1.Placement{Identity: "machines"}}},
+		"spot":               {wish: &provisionrv1.Wish{Spot: &provisionrv1.Spot{}}},
+		"bake":               {bakes: true},
+		"assume-role":        {role: "arn:aws:iam::123456789012:role/provisionr"},
 	}
-	if rows := len(ec2test.ReadManual(t).Optional); rows != len(uses)+1 { // TestCheckQuota has the last
-		t.Errorf("the manual has %d rows, want %d", rows, len(uses)+1)
+	if rows := len(iam.AWS.Features()); rows != len(uses)+1 { // TestCheckQuota has the last
+		t.Errorf("the policy has %d features, want %d", rows, len(uses)+1)
 	}
 	for row, u := range uses {
 		t.Run(row, func(t *testing.T) {
@@ -101,7 +102,7 @@ func TestEachFeatureNeedsItsRowAndNoMore(t *testing.T) {
 
 func TestExternalIDOfAProfile(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "roleArn"))
+	c.Enforce(ec2test.Documented(t, "assume-role"))
 	path := filepath.Join(t.TempDir(), "config")
 	text := fmt.Sprintf("[profile base]\naws_access_key_id = %s\naws_secret_access_key = %s\n"+
 		"[profile theirs]\nrole_arn = arn:aws:iam::123456789012:role/provisionr\nexternal_id = agreed\nsource_profile = base\n",

@@ -73,7 +73,7 @@ func TestChoices(t *testing.T) {
 
 func TestImages(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "image.parameter"))
+	c.Enforce(ec2test.Documented(t, "image-parameter"))
 	find := func(p *Provider, w *provisionrv1.Image) (string, error) {
 		i, err := connect(t, p).findImage(t.Context(), debian(), w, "amd64")
 		return i.name, err
@@ -186,7 +186,7 @@ func TestNetworks(t *testing.T) {
 // TestTLSAndRole reaches a server by a certificate authority of its own, with the credentials of a role.
 func TestTLSAndRole(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "roleArn"))
+	c.Enforce(ec2test.Documented(t, "assume-role"))
 	server := httptest.NewTLSServer(c.Server)
 	t.Cleanup(server.Close)
 	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))

@@ -145,7 +145,7 @@ func TestPlanTellsOfManyRules(t *testing.T) {
 // TestMoreRulesThanAGroupTakes are in further groups, which machines are in as well, whenever they were launched.
 func TestMoreRulesThanAGroupTakes(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
-	c.Enforce(ec2test.Documented(t, "60 firewall rules"))
+	c.Enforce(ec2test.Documented(t, "large-firewalls"))
 	p := c.provider(t, "c1", nil)
 	launch(t, p, requestFor(t, p, "m-1", &provisionrv1.Wish{}))
 	rules := func() (all []string) {

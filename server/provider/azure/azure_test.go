@@ -29,12 +29,12 @@ type lab struct {
 	wish *provisionrv1.Wish
 }
 
-// inLab runs a test in virtual time, with all permissions that the manual lists.
+// inLab runs a test in virtual time, with all permissions of the policy.
 func inLab(t *testing.T, test func(l *lab)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		always, sometimes := azuretest.Documented(t)
-		w.Allow(append(always, sometimes...)...)
+		_, all := azuretest.Documented()
+		w.Allow(all...)
 		test(&lab{w, t, w.open(t, cluster, goodToken), &provisionrv1.Wish{
 			ClusterId: cluster, Pool: "web", Count: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 			Hardware: &provisionrv1.Hardware{Cpus: 2}, Placement: &provisionrv1.Placement{},
@@ -373,7 +373,7 @@ func TestWayOut(t *testing.T) {
 
 func TestCheckNamesWhatIsMissing(t *testing.T) {
 	inLab(t, func(l *lab) {
-		always, _ := azuretest.Documented(l.t)
+		always, _ := azuretest.Documented()
 		l.wish.Network.Spec.HttpProxy = "http://proxy.test"
 		l.Allow("Microsoft.Storage/*")
 		l.same("with no permission", l.findings(missing), slices.Sorted(slices.Values(always)))

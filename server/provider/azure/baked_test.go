@@ -66,7 +66,7 @@ func TestBakedImageKeepsThePlanOfItsBase(t *testing.T) {
 
 func TestCheckOfAPoolThatBakes(t *testing.T) {
 	inLab(t, func(l *lab) {
-		always, sometimes := azuretest.Documented(l.t)
+		always, sometimes := azuretest.Documented()
 		l.wish.Network.Spec.HttpProxy, l.wish.Bakes = "http://proxy.test", true
 		l.Allow(always...)
 		l.same("missing", l.findings(missing), forBaking)

@@ -1,12 +1,15 @@
 package azure
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -38,67 +41,33 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 	return f
 }
 
-// demand is a set of actions at one scope. A wish that does not need them gets only a warning.
-type demand struct {
-	scope   string
-	needed  bool
-	use     string
-	actions []string
-}
-
-// actions returns verbs on a type of resource.
-func actions(resourceType string, verbs ...string) (all []string) {
-	for _, verb := range verbs {
-		all = append(all, resourceType+"/"+verb)
-	}
-	return all
-}
-
-// demands returns the permissions of docs/azure.md. subnetID may be "".
-func (p *Provider) demands(w *provisionrv1.Wish, subnetID string) []demand {
-	const always = "every pool"
-	group, subscription := p.groupID(), "/subscriptions/"+p.subscription
-	network, _, ok := strings.Cut(subnetID, "/subnets/")
-	if !ok {
-		network, subnetID = group, group
-	}
-	all := []demand{
-		{group, true, always, slices.Concat(
-			actions("Microsoft.Compute/virtualMachines", "read", "write", "delete", "restart/action", "attachDetachDataDisks/action",
-				"retrieveBootDiagnosticsData/action"),
-			actions("Microsoft.Compute/disks", "read", "write", "delete"),
-			actions("Microsoft.Network/networkInterfaces", "read", "write", "delete", "join/action"),
-			actions(filterType, "read", "write", "delete", "join/action"),
-			actions(sourceType, "read", "write", "delete", "joinIpConfiguration/action", "joinNetworkSecurityRule/action"),
-			actions("Microsoft.Network/publicIPAddresses", "read"),
-		)},
-		{network, true, always, actions(networkType, "read")},
-		{subnetID, true, always, actions(networkType, "subnets/join/action")},
-		{subscription, true, always, slices.Concat(
-			actions("Microsoft.Compute", "skus/read", "locations/usages/read", "locations/publishers/artifacttypes/offers/skus/versions/read",
-				"locations/operations/read", "locations/diskOperations/read"),
-			actions("Microsoft.Network", "locations/operations/read"),
-		)},
-		{group, w.GetPlacement().GetPublicAddress(), "placement.publicAddress",
-			actions("Microsoft.Network/publicIPAddresses", "write", "delete", "join/action")},
-	}
-	if w.GetBakes() {
-		all = append(all, demand{group, true, "bake", slices.Concat(
-			actions(imageType, "read", "write", "delete"), actions("Microsoft.Compute/virtualMachines", "deallocate/action", "generalize/action"),
-		)})
-	}
-	if name := w.GetPlacement().GetGroup(); name != "" {
-		all = append(all, demand{p.idOf(nearnessType, name), true, "placement.group", actions(nearnessType, "read", "write")})
-	}
-	if name := w.GetPlacement().GetIdentity(); name != "" {
-		all = append(all, demand{p.idOf(identityType, name), true, "placement.identity", actions(identityType, "read", "assign/action")})
-	}
-	for _, d := range provider.AllDisks(w.GetHardware()) {
-		if d.GetKey() != "" && !slices.ContainsFunc(all, func(known demand) bool { return known.scope == d.GetKey() }) {
-			all = append(all, demand{d.GetKey(), true, "a disk's key", actions("Microsoft.Compute/diskEncryptionSets", "read")})
+// scopes returns the resources at which a wish needs a row of permissions. subnetID may be "".
+func (p *Provider) scopes(row permissions.Row, w *provisionrv1.Wish, subnetID string) (ids []string) {
+	subnetID = cmp.Or(subnetID, p.groupID())
+	network, _, _ := strings.Cut(subnetID, "/subnets/")
+	switch {
+	case row.Scope == permissions.Own:
+		return []string{p.groupID()}
+	case !row.UsedBy(w):
+		return nil
+	case row.Scope == permissions.Subscription:
+		return []string{"/subscriptions/" + p.subscription}
+	case row.Scope == permissions.Network:
+		return []string{network}
+	case row.Scope == permissions.Subnet:
+		return []string{subnetID}
+	case row.Feature == permissions.PlacementGroup:
+		return []string{p.idOf(nearnessType, w.GetPlacement().GetGroup())}
+	case row.Feature == permissions.Identity:
+		return []string{p.idOf(identityType, w.GetPlacement().GetIdentity())}
+	case row.Feature == permissions.DiskKeys:
+		for _, d := range provider.AllDisks(w.GetHardware()) {
+			if d.GetKey() != "" {
+				ids = append(ids, d.GetKey())
+			}
 		}
 	}
-	return all
+	return ids
 }
 
 // grant is what one role allows ("Understand Azure role definitions").
@@ -113,25 +82,32 @@ func (g grant) allows(action string) bool {
 
 // checkPermissions asks for the roles that the credentials have. Those do not show deny assignments or Azure Policy.
 func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, subnetID string) {
-	for _, d := range p.demands(w, subnetID) {
+	byScope := map[string]permissions.Table{}
+	for _, row := range permissions.Azure.Checked(w) {
+		for _, scope := range p.scopes(row, w, subnetID) {
+			byScope[scope] = append(byScope[scope], row)
+		}
+	}
+	for _, scope := range slices.Sorted(maps.Keys(byScope)) {
 		var roles struct {
 			Value    []grant
 			NextLink string
 		}
-		err := p.get(ctx, "the permissions", d.scope+"/providers/Microsoft.Authorization/permissions", "2022-04-01", &roles)
+		err := p.get(ctx, "the permissions", scope+"/providers/Microsoft.Authorization/permissions", "2022-04-01", &roles)
 		// Azure refuses the question if the credentials have no role there at all.
 		if err != nil && !strings.Contains(err.Error(), "AuthorizationFailed") {
-			f.Unknown(provider.Permission, d.scope, err.Error())
+			f.Unknown(provider.Permission, scope, err.Error())
 			continue
 		}
-		for _, action := range d.actions {
-			detail, remedy := "no role allows it, and "+d.use+" needs it", "add it to a role that is assigned at "+d.scope
+		for _, action := range byScope[scope].Names() {
+			feature := byScope[scope].FeatureOf(action)
+			detail, remedy := "no role allows it, and it is needed for "+feature.Use, "add it to a role that is assigned at "+scope
 			switch {
 			case slices.ContainsFunc(roles.Value, func(g grant) bool { return g.allows(action) }):
 				f.OK(provider.Permission, action, "")
 			case roles.NextLink != "":
 				f.Unknown(provider.Permission, action, "the credentials have more roles than one answer holds")
-			case d.needed:
+			case feature.UsedBy(w):
 				f.Missing(provider.Permission, action, detail, remedy)
 			default:
 				f.Warn(provider.Permission, action, detail, remedy)

@@ -43,7 +43,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) world {
-	actions, _ := azuretest.Documented(t)
+	actions, _ := azuretest.Documented()
 	server := azuretest.New(azuretest.Config{Actions: actions, Token: goodToken, Takes: time.Second / 2, Lag: 2 * time.Second})
 	gate := &providertest.Gate{Next: server, Throttled: azuretest.Throttled, Op: func(r *http.Request) providertest.Op {
 		parts := strings.Split(r.URL.Path, "/")
@@ -170,7 +170,7 @@ func TestConformance(t *testing.T) {
 	providertest.RunVirtual(t, func(t *testing.T) providertest.Config {
 		w := newWorld(t)
 		if slices.Contains(providertest.Images(), providertest.Case(base(t.Name()))) {
-			always, _ := azuretest.Documented(t)
+			always, _ := azuretest.Documented()
 			w.Allow(append(always, forBaking...)...)
 		}
 		c := providertest.Config{

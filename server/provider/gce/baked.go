@@ -17,8 +17,6 @@ const (
 	regionLabel = "provisionr-region"
 	// imagePoll is how often an unfinished image is worth asking about. One takes a minute or two.
 	imagePoll = 10 * time.Second
-	// bakePermissions are those of the manual's row.
-	bakePermissions = "images.create images.delete images.get images.list images.setLabels images.useReadOnly disks.useReadOnly"
 )
 
 // baked describes an image of this provider, or returns nil.

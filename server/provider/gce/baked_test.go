@@ -16,7 +16,7 @@ var onlyForBaking = []string{"compute.disks.useReadOnly", "compute.images.create
 
 func TestCheckOfAPoolThatBakes(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
-	_, all := documented(t)
+	_, all := documented()
 	h.SetPermissions(allBut(all, onlyForBaking...))
 	found := h.new(t, cluster, true).Check(t.Context(), wish(public, func(w *provisionrv1.Wish) { w.Bakes = true }), nil)
 	if got := subjects(found, provisionrv1.ProviderFinding_OUTCOME_MISSING); strings.Join(got, " ") != strings.Join(onlyForBaking, " ") {

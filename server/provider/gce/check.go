@@ -15,6 +15,7 @@ import (
 	"google.golang.org/api/compute/v1"
 	"google.golang.org/api/googleapi"
 
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -39,7 +40,7 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 		return f
 	}
 	n, err := p.network(ctx, api, w.GetNetwork().GetSpec())
-	p.checkPermissions(ctx, &f, w, grants(w, n, choice, p.project))
+	p.checkPermissions(ctx, &f, w, needed(w, n, choice, p.project))
 	p.checkQuotas(ctx, api, &f, w, choice)
 	if err != nil {
 		f.Unknown(provider.Route, wayOut, err.Error())
@@ -48,67 +49,33 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 	return append(f, p.egress(ctx, api, w, n)...)
 }
 
-// grant is a row of the permissions in docs/providers.md.
-type grant struct {
-	// use is what the permissions are for, and needed whether the checked machines cannot do without.
-	use         string
-	needed      bool
-	permissions string
-}
-
-// grants returns all permissions that the provider uses. n and choice may be nil.
-func grants(w *provisionrv1.Wish, n *network, choice *provisionrv1.Choice, project string) []grant {
-	h, placement := w.GetHardware(), w.GetPlacement()
+// needed returns the features that the machines of a wish cannot do without. n and choice may be nil.
+func needed(w *provisionrv1.Wish, n *network, choice *provisionrv1.Choice, project string) map[*permissions.Feature]bool {
+	all := map[*permissions.Feature]bool{}
+	for _, row := range permissions.GCE {
+		all[row.Feature] = row.UsedBy(w)
+	}
 	legacy := n != nil && len(n.subnets) == 0
 	external := public(w) || choice.GetExtra()[ipv6AccessExtra] != ""
-	keeps := slices.ContainsFunc(h.GetDisks(), (*provisionrv1.Disk).GetKeep)
-	typed := slices.ContainsFunc(provider.AllDisks(h), func(d *provisionrv1.Disk) bool { return d.GetType() != "" })
-	custom := slices.ContainsFunc(h.GetTypes(), func(name string) bool { return strings.Contains(name, "custom-") })
 	image := w.GetImage()
-	ownImage := image.GetId()+image.GetName()+image.GetFamily() != "" && cmp.Or(projectOf(image.GetId()), image.GetOwner(), project) == project
-	all := []grant{
-		{"every pool", true, "instances.create instances.delete instances.get instances.list instances.reset instances.setLabels " +
-			"instances.setMetadata instances.setTags instances.getSerialPortOutput disks.create disks.delete disks.list disks.setLabels " +
-			"firewalls.create firewalls.delete firewalls.get firewalls.list firewalls.update networks.get networks.list networks.updatePolicy " +
-			"subnetworks.list subnetworks.use machineTypes.list regions.get regions.list zones.list projects.get " +
-			"zoneOperations.get globalOperations.get"},
-		{"finding the machines' way out", false, "routers.list routes.list"},
-		{"public addresses", external && !legacy, "subnetworks.useExternalIp"},
-		{"placement.publicAddresses", len(placement.GetPublicAddresses()) > 0, "addresses.list addresses.use"},
-		{"kept disks", keeps, "disks.get disks.resize disks.use"},
-		{"a disk's type", typed, "diskTypes.list"},
-		{"custom machine types", custom, "machineTypes.get"},
-		{"the project's own images", ownImage, "images.get images.getFromFamily images.list images.useReadOnly"},
-		{"placement.group", placement.GetGroup() != "", "resourcePolicies.get resourcePolicies.list resourcePolicies.use"},
-		{"placement.identity", placement.GetIdentity() != "", "instances.setServiceAccount " + actAs},
-		{"a legacy network", legacy, "networks.use"},
-		{"public addresses in a legacy network", external && legacy, "networks.useExternalIp"},
-	}
-	if w.GetBakes() {
-		all = append(all, grant{"baking images", true, bakePermissions})
-	}
+	named := image.GetId()+image.GetName()+image.GetFamily() != ""
+	all[permissions.OwnImages] = named && cmp.Or(projectOf(image.GetId()), image.GetOwner(), project) == project
+	all[permissions.PublicAddress] = external && !legacy
+	all[permissions.LegacyNetwork] = legacy
+	all[permissions.LegacyPublic] = external && legacy
 	return all
 }
 
-// actAs is the only permission of another service.
-const actAs = "iam.serviceAccounts.actAs"
-
-// ofNetwork are the collections that belong to the host project of a shared network.
-var ofNetwork = []string{"networks", "subnetworks", "firewalls", "routers", "routes", "globalOperations"}
-
-func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, all []grant) {
+func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, needed map[*permissions.Feature]bool) {
 	host := projectOf(p.networkLink(w.GetNetwork()))
-	byProject := map[string]map[string]grant{p.project: {}, host: {}}
-	for _, g := range all {
-		for name := range strings.FieldsSeq(g.permissions) {
-			project := p.project
-			if collection, _, _ := strings.Cut(name, "."); slices.Contains(ofNetwork, collection) {
-				project = host
-			}
-			if name != actAs {
-				name = "compute." + name
-			}
-			byProject[project][name] = g
+	byProject := map[string]map[string]permissions.Row{p.project: {}, host: {}}
+	for _, row := range permissions.GCE.Checked(w) {
+		project := p.project
+		if row.Scope == permissions.Network {
+			project = host
+		}
+		for _, name := range row.Names() {
+			byProject[project][name] = row
 		}
 	}
 	for _, project := range slices.Sorted(maps.Keys(byProject)) {
@@ -119,14 +86,14 @@ func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w
 			continue
 		}
 		for _, name := range names {
-			g := byProject[project][name]
-			detail, remedy := "needed for "+g.use, "add it to the role of the servers' credentials in project "+project
+			row := byProject[project][name]
+			detail, remedy := "needed for "+row.Use, "add it to the role of the servers' credentials in project "+project
 			// These are usually granted on the one service account or shared subnetwork.
-			narrow := name == actAs || project != p.project && strings.HasPrefix(name, "compute.subnetworks.use")
+			narrow := row.Scope == permissions.Named || project != p.project && strings.HasPrefix(name, "compute.subnetworks.use")
 			switch {
 			case slices.Contains(held, name):
 				f.OK(provider.Permission, name, detail)
-			case !g.needed:
+			case !needed[row.Feature]:
 				f.Warn(provider.Permission, name, detail, remedy)
 			case narrow:
 				f.Unknown(provider.Permission, name, detail+"; not granted in all of project "+project+", but perhaps on the resource itself")

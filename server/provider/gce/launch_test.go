@@ -10,17 +10,13 @@ import (
 	"google.golang.org/api/compute/v1"
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func documented(t *testing.T) (basic, all []string) {
-	t.Helper()
-	basic, all, err := gcetest.Documented()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return basic, all
+func documented() (basic, all []string) {
+	return permissions.GCE.With().Names(), permissions.GCE.Names()
 }
 
 func allBut(all []string, names ...string) []string {
@@ -30,7 +26,7 @@ func allBut(all []string, names ...string) []string {
 func TestSmallestPoolNeedsOnlyTheBasicPermissions(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
 	p, ctx := h.new(t, cluster, true), t.Context()
-	basic, _ := documented(t)
+	basic, _ := documented()
 	r := request(t, p, "m-1", wish())
 	for _, implied := range []string{"compute.instances.setMetadata", "compute.subnetworks.use", "compute.disks.setLabels"} {
 		h.SetPermissions(allBut(basic, implied))
@@ -72,7 +68,7 @@ func TestWayOut(t *testing.T) {
 	everything := compute.RouterNat{SourceSubnetworkIpRangesToNat: "ALL_SUBNETWORKS_ALL_IP_RANGES"}
 	private := everything
 	private.Type = "PRIVATE"
-	basic, _ := documented(t)
+	basic, _ := documented()
 	const none = "subnetwork default has no Cloud NAT"
 	for name, test := range map[string]struct {
 		cloud func(*gcetest.Server)
@@ -118,7 +114,7 @@ func subjects(all []*provisionrv1.ProviderFinding, outcome provisionrv1.Provider
 func TestCheckAsksForWhatTheManualNames(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
 	h.SetPermissions(nil)
-	basic, all := documented(t)
+	basic, all := documented()
 	found := h.new(t, cluster, true).Check(t.Context(), wish(), nil)
 	for outcome, want := range map[provisionrv1.ProviderFinding_Outcome][]string{
 		provisionrv1.ProviderFinding_OUTCOME_MISSING: basic,
@@ -143,7 +139,7 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 		func(c gcetest.Call) bool { return c.URL == "/v1/projects/"+gcetest.HostProject+":testIamPermissions" }) {
 		t.Error("the host project was not asked")
 	}
-	_, all := documented(t)
+	_, all := documented()
 	h.SetPermissions(allBut(all, "compute.instances.setTags", "compute.disks.use", "compute.addresses.use", "iam.serviceAccounts.actAs"))
 	h.SetQuota(gcetest.Region, "CPUS", 5)
 	h.SetQuota(gcetest.Global, "FIREWALLS", 3)

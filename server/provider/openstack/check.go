@@ -36,7 +36,7 @@ func (p *Provider) Check(ctx context.Context, wish *provisionrv1.Wish, choice *p
 		case "":
 			f.OK(provider.Permission, name, "it answers")
 		case provider.Unauthorized:
-			f.Missing(provider.Permission, name, err.Error(), "give the credentials the project's member role")
+			f.Missing(provider.Permission, name, err.Error(), "give the credentials the roles that `provisionr provider policy openstack` names")
 		default:
 			f.Unknown(provider.Permission, name, err.Error())
 		}

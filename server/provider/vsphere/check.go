@@ -7,26 +7,10 @@ import (
 	"github.com/vmware/govmomi/vim25/methods"
 	"github.com/vmware/govmomi/vim25/types"
 
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
-
-// privileges are those that the account needs on each kind of object, from the "Required privileges" of the API's methods and fields.
-// docs/vsphere.md has the same table.
-var privileges = map[string][]string{
-	"folder": {
-		"VirtualMachine.Inventory.CreateFromExisting", "VirtualMachine.Inventory.Delete",
-		"VirtualMachine.Interact.PowerOn", "VirtualMachine.Interact.PowerOff", "VirtualMachine.Interact.Reset",
-		"VirtualMachine.Config.AddExistingDisk", "VirtualMachine.Config.AddNewDisk", "VirtualMachine.Config.AddRemoveDevice",
-		"VirtualMachine.Config.AdvancedConfig", "VirtualMachine.Config.Annotation", "VirtualMachine.Config.CPUCount",
-		"VirtualMachine.Config.DiskExtend", "VirtualMachine.Config.EditDevice", "VirtualMachine.Config.Memory",
-		"VirtualMachine.Config.RemoveDisk", "VirtualMachine.Config.Settings", "VApp.ApplicationConfig",
-	},
-	"template":      {"VirtualMachine.Provisioning.DeployTemplate"},
-	"resource pool": {"Resource.AssignVMToPool"},
-	"datastore":     {"Datastore.AllocateSpace", "Datastore.Browse", "Datastore.FileManagement"},
-	"port group":    {"Network.Assign"},
-}
 
 // Check implements provider.Checker. It resolves the wish part by part, so that one fault hides no other. vCenter knows nothing of routes.
 func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
@@ -69,7 +53,7 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 }
 
 func (p *Provider) checkPrivileges(ctx context.Context, f *provider.Findings, kind string, o object) error {
-	ids, where := privileges[kind], fmt.Sprintf("%s %s (%s)", kind, o.name(), o.ref.Value)
+	ids, where := permissions.VSphere.At(kind).Names(), fmt.Sprintf("%s %s (%s)", kind, o.name(), o.ref.Value)
 	granted := map[string]bool{}
 	err := p.api.do(ctx, "ask for the privileges on "+where, func(s *session) error {
 		answer, err := methods.HasPrivilegeOnEntities(ctx, s, &types.HasPrivilegeOnEntities{

@@ -1,9 +1,6 @@
 package vsphere
 
 import (
-	"maps"
-	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +14,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/provisionr/provisionr/e2e/support/vspheretest"
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -160,21 +158,10 @@ func TestCheckNamesPrivilegesAndSpace(t *testing.T) {
 	})
 }
 
-func TestManualHasThePrivileges(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/vsphere.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string][]string{}
-	for _, row := range regexp.MustCompile("(?m)^\\| The ([a-z ]+)[^|]*? \\| `([A-Z].*)` \\|$").FindAllStringSubmatch(string(page), -1) {
-		documented[row[1]] = strings.Split(row[2], "`, `")
-	}
-	if diff := cmp.Diff(privileges, documented); diff != "" {
-		t.Errorf("privileges (-checked +documented):\n%s", diff)
-	}
+func TestPrivilegesExist(t *testing.T) {
 	// The simulator's roles were recorded from a real host.
 	known := vim.AuthorizationRoleList(esx.RoleList).ByName("Admin").Privilege
-	for _, id := range slices.Concat(slices.Collect(maps.Values(privileges))...) {
+	for _, id := range permissions.VSphere.Names() {
 		if !slices.Contains(known, id) {
 			t.Errorf("there is no privilege %s", id)
 		}

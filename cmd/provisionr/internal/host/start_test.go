@@ -94,3 +94,12 @@ func TestFromInitToStatus(t *testing.T) {
 	s.kill("s2")
 	s.eventually(`(?s)No leader answers.*The rollout of web is paused.*app +progressing`, "provisionr status")
 }
+
+func TestOnlyAppliesAProviderBeforeItsPools(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.add("s1")
+	s.run(poolOnS1, "apply", "--yes", "-f", "-", "--only", "Provider,Network")
+	s.expect(`lab`, "provisionr get networks")
+	s.expect(`(?s)Nothing needs a person.*provisionr init`, "provisionr status")
+}

@@ -15,7 +15,7 @@ import (
 
 // NewProvider returns the command `provider`.
 func NewProvider(o *session.Options) *cobra.Command {
-	return session.Group("provider", "Manage providers", newProviderCheck(o), newProviderLost(o))
+	return session.Group("provider", "Manage providers", newProviderCheck(o), newProviderLost(o), newProviderPolicy(o))
 }
 
 func newProviderLost(o *session.Options) *cobra.Command {

@@ -34,6 +34,7 @@ const inputName = "input"
 type manifestFlags struct {
 	files   []string
 	sshKeys []string
+	only    []string
 	// bases are manifests that are only inherited from.
 	bases                []string
 	sets, vars, varFiles []string
@@ -49,6 +50,7 @@ func (f *manifestFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.sets, "set", nil, "POOL.FIELD=VALUE to set in a pool's spec, such as web.size=5 (repeatable)")
 	cmd.Flags().StringArrayVar(&f.vars, "var", nil, "NAME=VALUE for a variable that the pools declare (repeatable)")
 	cmd.Flags().StringArrayVar(&f.varFiles, "var-file", nil, "YAML file with values for variables that the pools declare (repeatable)")
+	cmd.Flags().StringSliceVar(&f.only, "only", nil, "take only the objects of these kinds, such as Provider,Network")
 	cmd.Flags().StringVar(&f.sources.Root, "source-root", "", "directory that a file's source may be in, besides that of its manifest")
 }
 
@@ -89,7 +91,20 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 	if err != nil {
 		return nil, err
 	}
-	return objects, f.addKeys(objects)
+	if err := f.addKeys(objects); err != nil || len(f.only) == 0 {
+		return objects, err
+	}
+	return ofKinds(objects, f.only)
+}
+
+// ofKinds returns the objects of some kinds, each of which must have one.
+func ofKinds(objects []*provisionrv1.Object, kinds []string) ([]*provisionrv1.Object, error) {
+	for _, kind := range kinds {
+		if !slices.ContainsFunc(objects, func(o *provisionrv1.Object) bool { return spec.KindOf(o) == kind }) {
+			return nil, errs.New(errs.Invalid, "--only: no object has the kind %q", kind).WithHint("write it as the manifest does, such as Provider")
+		}
+	}
+	return slices.DeleteFunc(objects, func(o *provisionrv1.Object) bool { return !slices.Contains(kinds, spec.KindOf(o)) }), nil
 }
 
 // inputs returns what the flags add to the manifests.

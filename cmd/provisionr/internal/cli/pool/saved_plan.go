@@ -90,7 +90,7 @@ func applySaved(o *session.Options, cmd *cobra.Command, f applyFlags, file strin
 	if err != nil {
 		return err
 	}
-	if m := f.manifest; len(slices.Concat(m.files, m.sshKeys, m.bases, m.sets, m.vars, m.varFiles)) > 0 {
+	if m := f.manifest; len(slices.Concat(m.files, m.sshKeys, m.bases, m.sets, m.vars, m.varFiles, m.only)) > 0 {
 		return errs.New(errs.Invalid, "cannot combine a saved plan with manifests or values").WithHint("give those to `provisionr plan`")
 	}
 	if saved.Checksum != saved.sum() {

@@ -18,6 +18,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/examples"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/permissions"
+	"github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -99,7 +101,10 @@ func (f initFlags) run(ctx context.Context, o *session.Options, name string) err
 	if err := create(file, manifest); err != nil {
 		return err
 	}
-	printSteps(o, file, manifest)
+	if existing != nil || f.provider == "local" {
+		options.Kind = ""
+	}
+	printSteps(o, file, manifest, options.Kind)
 	return nil
 }
 
@@ -153,17 +158,33 @@ func create(name, content string) error {
 	return nil
 }
 
-// printSteps says what to do next. The secrets to set are those that the manifest's opening comment names.
-func printSteps(o *session.Options, file, manifest string) {
+// printSteps says what to do next. kind is that of the manifest's own Provider, or "". The secrets to set are those that the manifest's
+// opening comment names.
+func printSteps(o *session.Options, file, manifest, kind string) {
 	w := o.Streams.Out
 	fmt.Fprintf(w, "wrote %s\n\nNext:\n", file)
 	if n := strings.Count(manifest, examples.FillIn); n > 0 {
 		fmt.Fprintf(w, "  edit the %s marked %s\n", text.Count(n, "line"), examples.FillIn)
 	}
+	account, pools := permissions.Accounts[kind], poolsOf(manifest)
+	if account.Credentials != "" {
+		fmt.Fprintf(w, "  give the servers %s\n", account.Credentials)
+	}
+	if len(account.Table) > 0 {
+		fmt.Fprintf(w, "  provisionr provider policy %s%s   # what to allow those credentials\n", kind, withFeatures(account.Table, pools))
+	}
 	if c, err := o.Dial(); err != nil {
 		fmt.Fprintln(w, "  provisionr dev   # starts a cluster on this host; `provisionr login` uses one that exists")
 	} else {
 		c.Close()
+	}
+	if account.Credentials != "" {
+		check := kind
+		if slices.ContainsFunc(pools, permissions.PublicAddress.UsedBy) {
+			check += " --public-address"
+		}
+		fmt.Fprintf(w, "  provisionr apply -f %s --only Provider,Network\n", text.ShellWord(file))
+		fmt.Fprintf(w, "  provisionr provider check %s   # names what is missing\n", check)
 	}
 	for line := range strings.Lines(manifest) {
 		if command, ok := strings.CutPrefix(line, "#   "); ok && strings.Contains(command, "provisionr secret set") {
@@ -171,4 +192,32 @@ func printSteps(o *session.Options, file, manifest string) {
 		}
 	}
 	fmt.Fprintf(w, "  provisionr plan -f %[1]s\n  provisionr apply -f %[1]s\n", text.ShellWord(file))
+	if kind == "static" {
+		fmt.Fprintln(w, "  provisionr machine adopt MACHINE --address ADDRESS   # for each machine, while apply waits")
+	}
+}
+
+// poolsOf returns what the pools of a recipe ask of their provider.
+func poolsOf(manifest string) (pools []*provisionrv1.Wish) {
+	objects, _ := spec.Parse("", []byte(manifest)) // The tests of package examples hold every recipe valid.
+	for _, o := range objects {
+		if p := o.GetPool().GetSpec(); p != nil {
+			pools = append(pools, &provisionrv1.Wish{Hardware: p.GetHardware(), Placement: p.GetPlacement(), Spot: p.GetSpot(), Bakes: p.GetBake()})
+		}
+	}
+	return pools
+}
+
+// withFeatures returns the flag of `provider policy` for the pools and their check, or "".
+func withFeatures(table permissions.Table, pools []*provisionrv1.Wish) string {
+	var names []string
+	for _, f := range table.Features() {
+		if f == permissions.Checks || slices.ContainsFunc(pools, f.UsedBy) {
+			names = append(names, f.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " --with " + strings.Join(names, ",")
 }

@@ -1,0 +1,195 @@
+package permissions
+
+import (
+	"cmp"
+	"go/format"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A reading finds the permissions that a provider's source needs. The fakes enforce the tables too, but only on the paths that tests take.
+type reading struct {
+	// call matches a call of the vendor's API, and captures its subject and its verb. needs returns its permissions.
+	call  string
+	needs func(subject, verb string) string
+	// implied has the permissions of requests' fields, and of calls without the SDK, by a pattern for the code that sends them.
+	implied map[string]string
+}
+
+func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }
+
+var readings = map[string]reading{
+	"aws": {
+		call: `\b(\w+)\.(\w+)Input\{`,
+		needs: func(service, action string) string {
+			if action == "GetCallerIdentity" {
+				return ""
+			}
+			return service + ":" + action
+		},
+		implied: map[string]string{
+			`IamInstanceProfile`:    "iam:PassRole",
+			`InstanceMarketOptions`: "iam:CreateServiceLinkedRole",
+			`KmsKeyId`:              "kms:CreateGrant kms:Decrypt kms:DescribeKey kms:GenerateDataKeyWithoutPlaintext kms:ReEncrypt*",
+			`NewAssumeRoleProvider`: "sts:AssumeRole",
+			`\.GetServiceQuota"`:    "servicequotas:GetServiceQuota",
+		},
+	},
+	"gce": {
+		call: `\bapi\.([A-Z]\w+)\.(\w+)`,
+		needs: func(collection, method string) string {
+			verbs := map[string]string{"Insert": "create", "Patch": "update", "AggregatedList": "list", "Wait": "get", "GetXpnHost": "get"}
+			return "compute." + lowerFirst(collection) + "." + cmp.Or(verbs[method], lowerFirst(method))
+		},
+		implied: map[string]string{
+			`Firewalls\.Insert`:           "compute.networks.updatePolicy",
+			`Images\.Insert`:              "compute.images.setLabels compute.disks.useReadOnly",
+			`\bLabels:`:                   "compute.instances.setLabels compute.disks.setLabels",
+			`compute\.Metadata\{`:         "compute.instances.setMetadata",
+			`compute\.Tags\{`:             "compute.instances.setTags",
+			`compute\.ServiceAccount\{`:   "compute.instances.setServiceAccount iam.serviceAccounts.actAs",
+			`compute\.NetworkInterface\{`: "compute.subnetworks.use compute.networks.use",
+			`compute\.AccessConfig\{`:     "compute.subnetworks.useExternalIp compute.networks.useExternalIp",
+			`InitializeParams`:            "compute.disks.create",
+			`SourceImage`:                 "compute.images.useReadOnly",
+			`\bSource\b`:                  "compute.disks.use",
+			`NatIP`:                       "compute.addresses.use",
+			`ResourcePolicies =`:          "compute.resourcePolicies.use",
+		},
+	},
+	"azure": {
+		call: `\.([a-z]\w+)\.(Begin\w+|New\w+Pager|Get\(ctx|Generalize|Retrieve\w+)`,
+		needs: func(client, method string) string {
+			resource := cmp.Or(azureClients[client], client)
+			switch method = strings.TrimPrefix(method, "Begin"); {
+			case method == "Get(ctx", strings.HasSuffix(method, "Pager"):
+				return resource + "/read"
+			case strings.HasSuffix(method, "Update"):
+				return resource + "/write"
+			case method == "Delete":
+				return resource + "/delete"
+			}
+			return resource + "/" + lowerFirst(method) + "/action"
+		},
+		implied: map[string]string{
+			`vms\.Begin`:                      compute + "locations/operations/read",
+			`disks\.Begin`:                    compute + "locations/diskOperations/read",
+			`interfaces\.Begin`:               network + "locations/operations/read",
+			`NetworkInterfaceReference`:       network + "networkInterfaces/join/action",
+			`armnetwork\.Subnet\{`:            network + "virtualNetworks/subnets/join/action",
+			`SecurityGroup\{ID`:               network + "networkSecurityGroups/join/action",
+			`\.PublicIPAddress =`:             network + "publicIPAddresses/join/action",
+			`\bApplicationSecurityGroups\b`:   network + "applicationSecurityGroups/joinIpConfiguration/action",
+			`SourceApplicationSecurityGroups`: network + "applicationSecurityGroups/joinNetworkSecurityRule/action",
+			`armnetwork\.RouteTable`:          network + "routeTables/read",
+			`Microsoft\.Network/locations/`:   network + "locations/usages/read",
+			`/artifacttypes/`:                 compute + "locations/publishers/artifacttypes/offers/skus/versions/read",
+			`galleries`:                       compute + "galleries/images/read " + compute + "galleries/images/versions/read",
+			`DiskEncryptionSet`:               compute + "diskEncryptionSets/read",
+			`ProximityPlacementGroup`:         compute + "proximityPlacementGroups/read " + compute + "proximityPlacementGroups/write",
+			`identityType`:                    "Microsoft.ManagedIdentity/userAssignedIdentities/read",
+			`UserAssignedIdentities`:          "Microsoft.ManagedIdentity/userAssignedIdentities/assign/action",
+			`/agreements/`:                    "Microsoft.MarketplaceOrdering/offertypes/publishers/offers/plans/agreements/read",
+		},
+	},
+	"vsphere": {
+		call: `\b(methods)\.(\w+)`,
+		needs: func(_, method string) string {
+			if privileges, ok := vSphereMethods[method]; ok {
+				return privileges
+			}
+			return method
+		},
+		implied: map[string]string{
+			`InstanceUuid:`:       "VirtualMachine.Config.Settings",
+			`NumCPUs:`:            "VirtualMachine.Config.CPUCount",
+			`MemoryMB:`:           "VirtualMachine.Config.Memory",
+			`ExtraConfig:`:        "VirtualMachine.Config.AdvancedConfig",
+			`\.Annotation`:        "VirtualMachine.Config.Annotation",
+			`VAppConfigRemoved`:   "VApp.ApplicationConfig",
+			`SpecOperationAdd`:    "VirtualMachine.Config.AddRemoveDevice VirtualMachine.Config.AddExistingDisk",
+			`SpecOperationEdit`:   "VirtualMachine.Config.EditDevice VirtualMachine.Config.DiskExtend",
+			`SpecOperationRemove`: "VirtualMachine.Config.RemoveDisk",
+			`FileOperationCreate`: "VirtualMachine.Config.AddNewDisk",
+			`RelocateSpec`:        "Resource.AssignVMToPool Datastore.AllocateSpace",
+			`VirtualEthernetCard`: "Network.Assign",
+		},
+	},
+}
+
+var azureClients = map[string]string{
+	"vms": compute + "virtualMachines", "disks": compute + "disks", "images": compute + "images",
+	"skus": compute + "skus", "usage": compute + "locations/usages",
+	"interfaces": network + "networkInterfaces", "addresses": network + "publicIPAddresses", "networks": network + "virtualNetworks",
+	"filters": network + "networkSecurityGroups", "sources": network + "applicationSecurityGroups",
+}
+
+var vSphereMethods = map[string]string{
+	"CloneVM_Task":             "VirtualMachine.Provisioning.DeployTemplate VirtualMachine.Inventory.CreateFromExisting",
+	"Destroy_Task":             "VirtualMachine.Inventory.Delete",
+	"PowerOnVM_Task":           "VirtualMachine.Interact.PowerOn",
+	"PowerOffVM_Task":          "VirtualMachine.Interact.PowerOff",
+	"ShutdownGuest":            "VirtualMachine.Interact.PowerOff",
+	"ResetVM_Task":             "VirtualMachine.Interact.Reset",
+	"SearchDatastore_Task":     "Datastore.Browse",
+	"MakeDirectory":            "Datastore.FileManagement",
+	"DeleteVirtualDisk_Task":   "Datastore.FileManagement",
+	"DeleteDatastoreFile_Task": "Datastore.FileManagement",
+	"ReconfigVM_Task":          "", // Its fields decide.
+
+	// The role Read-only has these.
+	"Login": "", "Logout": "", "FindByUuid": "", "FindChild": "", "HasPrivilegeOnEntities": "",
+	"RetrievePropertiesEx": "", "ContinueRetrievePropertiesEx": "",
+}
+
+// sourceOf returns a provider's code without comments. EC2's dry runs are left out, since they would justify any row.
+func sourceOf(t *testing.T, kind string) string {
+	top, _ := filepath.Glob("../../server/provider/" + kind + "/*.go")
+	below, _ := filepath.Glob("../../server/provider/" + kind + "/*/*.go")
+	var b strings.Builder
+	for _, name := range append(top, below...) {
+		if strings.HasSuffix(name, "_test.go") || filepath.Base(name) == "check_permissions.go" {
+			continue
+		}
+		set := token.NewFileSet()
+		file, err := parser.ParseFile(set, name, nil, 0)
+		if err == nil {
+			err = format.Node(&b, set, file)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return regexp.MustCompile(`probeOf\(.*`).ReplaceAllString(b.String(), "")
+}
+
+func TestTablesGrantWhatTheCodeCallsAndNoMore(t *testing.T) {
+	for kind, r := range readings {
+		source, granted, needed := sourceOf(t, kind), Accounts[kind].Table.Names(), map[string]bool{}
+		need := func(code, names string) {
+			for name := range strings.FieldsSeq(names) {
+				if needed[name] = true; !slices.Contains(granted, name) {
+					t.Errorf("%s: %s needs %s, which the table lacks", kind, code, name)
+				}
+			}
+		}
+		for _, call := range regexp.MustCompile(r.call).FindAllStringSubmatch(source, -1) {
+			need(call[0], r.needs(call[1], call[2]))
+		}
+		for pattern, names := range r.implied {
+			if code := regexp.MustCompile(pattern).FindString(source); code != "" {
+				need(code, names)
+			}
+		}
+		for _, name := range granted {
+			if !needed[name] {
+				t.Errorf("%s: the table grants %s, which no call needs", kind, name)
+			}
+		}
+	}
+}
