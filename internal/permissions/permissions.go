@@ -38,6 +38,7 @@ var (
 	ImageParameter = &Feature{"image-parameter", "image.parameter, or Debian's default image in GovCloud or China", nil}
 	LegacyNetwork  = &Feature{"legacy-network", "a legacy network", nil}
 	LegacyPublic   = &Feature{"legacy-public-address", "public addresses in a legacy network", nil}
+	LoadBalancers  = &Feature{"load-balancers", "loadBalancers", func(w wish) bool { return len(w.GetLoadBalancers()) > 0 }}
 	OwnImages      = &Feature{"own-images", "images that are not public", nil}
 	PlacementGroup = &Feature{"placement-group", "placement.group", placed((*provisionrv1.Placement).GetGroup)}
 	PublicAddress  = &Feature{"public-address", "public addresses", placed((*provisionrv1.Placement).GetPublicAddress)}
@@ -92,9 +93,9 @@ func (t Table) With(features ...string) Table {
 // At returns the rows of a scope.
 func (t Table) At(scope string) Table { return t.where(func(r Row) bool { return r.Scope == scope }) }
 
-// Checked returns the rows that a check mentions. Baking concerns only a wish that has it.
+// Checked returns the rows that a check mentions. Baking and load balancers concern only a wish that has them.
 func (t Table) Checked(w *provisionrv1.Wish) Table {
-	return t.where(func(r Row) bool { return r.UsedBy(w) || r.Feature != bake })
+	return t.where(func(r Row) bool { return r.UsedBy(w) || r.Feature != bake && r.Feature != LoadBalancers })
 }
 
 // Names returns the permissions, sorted and each once.

@@ -37,7 +37,7 @@ var Accounts = map[string]Account{
 	},
 	"openstack": {
 		"an application credential, in clouds.yaml or the OS_ variables", openStack, applicationCredential,
-		"Run this as a user who has these roles in the project.",
+		"Run this as a user who has these roles in the project. Leave out a role that the cloud lacks.",
 	},
 	"hetzner": {Credentials: "a Read & Write API token of the project in HCLOUD_TOKEN"},
 	"libvirt": {Credentials: "--plugin libvirt=PATH, and a login in the host's group libvirt or a client certificate"},

@@ -20,6 +20,8 @@ var AWS = Table{
 	{&Feature{"", "checking placement.group", PlacementGroup.usedBy}, "*", "ec2:", "DescribePlacementGroups"},
 	{Checks, "*", "servicequotas:", "GetServiceQuota"},
 	{bake, "*", "ec2:", "CreateImage DeregisterImage DescribeSnapshots DeleteSnapshot"},
+	{LoadBalancers, "*", "elasticloadbalancing:", "DescribeTargetGroups DescribeTargetHealth"},
+	{LoadBalancers, "arn:*:elasticloadbalancing:*:*:targetgroup/GROUP_NAME/*", "elasticloadbalancing:", "RegisterTargets DeregisterTargets"},
 	{reserved, "*", "ec2:", "DescribeAddresses AssociateAddress"},
 	{&Feature{"large-firewalls", "pools with more than 60 firewall rules", nil}, "*", "ec2:", "ModifyNetworkInterfaceAttribute"},
 	{ImageParameter, "arn:*:ssm:*:*:parameter/PARAMETER_NAME", "ssm:", "GetParameter"},
@@ -69,6 +71,9 @@ var GCE = Table{
 	{LegacyPublic, Network, "compute.", "networks.useExternalIp"},
 	{bake, Own, "compute.images.", "create delete get list setLabels useReadOnly"},
 	{bake, Own, "compute.", "disks.useReadOnly"},
+	{LoadBalancers, Own, "compute.", "backendServices.get regionBackendServices.get instances.use"},
+	{LoadBalancers, Own, "compute.instanceGroups.", "list update"},
+	{LoadBalancers, Own, "compute.networkEndpointGroups.", "get attachNetworkEndpoints detachNetworkEndpoints"},
 }
 
 func hasCustomType(w wish) bool {
@@ -101,6 +106,10 @@ var Azure = Table{
 	{PlacementGroup, Named, compute + "proximityPlacementGroups/", "read write"},
 	{Identity, Named, "Microsoft.ManagedIdentity/userAssignedIdentities/", "read assign/action"},
 	{DiskKeys, Named, compute, "diskEncryptionSets/read"},
+	{LoadBalancers, Named, network + "loadBalancers/backendAddressPools/", "read write"},
+	{LoadBalancers, Named, network + "loadBalancers/loadBalancingRules/", "read health/action"},
+	{LoadBalancers, Network, network, "virtualNetworks/joinLoadBalancer/action"},
+	{LoadBalancers, Subscription, network, "locations/operationResults/read"},
 }
 
 // VSphere has the "Required privileges" of the API's methods and fields. A scope is a kind of object.
@@ -119,4 +128,5 @@ var VSphere = Table{
 // openStack has roles, as the services' default policies name them. An older Keystone gives an application credential no implied role.
 var openStack = Table{
 	{always, Own, "", "member reader"},
+	{LoadBalancers, Own, "", "load-balancer_member"},
 }

@@ -30,7 +30,7 @@ var readings = map[string]reading{
 			if action == "GetCallerIdentity" {
 				return ""
 			}
-			return service + ":" + action
+			return strings.Replace(service, "elb", "elasticloadbalancing", 1) + ":" + action
 		},
 		implied: map[string]string{
 			`IamInstanceProfile`:    "iam:PassRole",
@@ -41,10 +41,9 @@ var readings = map[string]reading{
 		},
 	},
 	"gce": {
-		call: `\bapi\.([A-Z]\w+)\.(\w+)`,
+		call: `\.([A-Z]\w+[a-rt-z]s)\.([A-Z]\w+)\(`,
 		needs: func(collection, method string) string {
-			verbs := map[string]string{"Insert": "create", "Patch": "update", "AggregatedList": "list", "Wait": "get", "GetXpnHost": "get"}
-			return "compute." + lowerFirst(collection) + "." + cmp.Or(verbs[method], lowerFirst(method))
+			return "compute." + lowerFirst(collection) + "." + cmp.Or(googleVerbs[method], lowerFirst(method))
 		},
 		implied: map[string]string{
 			`Firewalls\.Insert`:           "compute.networks.updatePolicy",
@@ -58,6 +57,7 @@ var readings = map[string]reading{
 			`InitializeParams`:            "compute.disks.create",
 			`SourceImage`:                 "compute.images.useReadOnly",
 			`\bSource\b`:                  "compute.disks.use",
+			`AttachNetworkEndpoints`:      "compute.instances.use",
 			`NatIP`:                       "compute.addresses.use",
 			`ResourcePolicies =`:          "compute.resourcePolicies.use",
 		},
@@ -89,6 +89,8 @@ var readings = map[string]reading{
 			`armnetwork\.RouteTable`:          network + "routeTables/read",
 			`Microsoft\.Network/locations/`:   network + "locations/usages/read",
 			`/artifacttypes/`:                 compute + "locations/publishers/artifacttypes/offers/skus/versions/read",
+			`BeginHealth`:                     network + "locations/operationResults/read",
+			`LoadBalancerBackendAddress\{`:    network + "virtualNetworks/joinLoadBalancer/action",
 			`galleries`:                       compute + "galleries/images/read " + compute + "galleries/images/versions/read",
 			`DiskEncryptionSet`:               compute + "diskEncryptionSets/read",
 			`ProximityPlacementGroup`:         compute + "proximityPlacementGroups/read " + compute + "proximityPlacementGroups/write",
@@ -122,10 +124,17 @@ var readings = map[string]reading{
 	},
 }
 
+// googleVerbs has the methods whose permissions have another name.
+var googleVerbs = map[string]string{
+	"Insert": "create", "Patch": "update", "AddInstances": "update", "RemoveInstances": "update",
+	"AggregatedList": "list", "ListInstances": "list", "Wait": "get", "GetXpnHost": "get", "GetHealth": "get", "ListNetworkEndpoints": "get",
+}
+
 var azureClients = map[string]string{
 	"vms": compute + "virtualMachines", "disks": compute + "disks", "images": compute + "images",
 	"skus": compute + "skus", "usage": compute + "locations/usages",
 	"interfaces": network + "networkInterfaces", "addresses": network + "publicIPAddresses", "networks": network + "virtualNetworks",
+	"backends": network + "loadBalancers/backendAddressPools", "balancing": network + "loadBalancers/loadBalancingRules",
 	"filters": network + "networkSecurityGroups", "sources": network + "applicationSecurityGroups",
 }
 

@@ -66,6 +66,9 @@ func (c *checkup) permissions(ctx context.Context) {
 	if iam.DiskKeys.UsedBy(c.wish) {
 		c.findings.Unknown(provider.Permission, "kms:*", "EC2 tries a disk's key only after it has launched the instance")
 	}
+	if iam.LoadBalancers.UsedBy(c.wish) {
+		c.findings.Unknown(provider.Permission, "elasticloadbalancing:RegisterTargets, DeregisterTargets", "they have no dry run")
+	}
 	if c.wish.GetSpot() != nil {
 		c.findings.Unknown(provider.Permission, "iam:CreateServiceLinkedRole", "only a launch shows whether the account has had a spot instance")
 	}

@@ -107,6 +107,15 @@ func TestCheckOfAnEmptyAccount(t *testing.T) {
 	}
 }
 
+func TestCheckCannotTryToChangeTargets(t *testing.T) {
+	c := startCloud(t, ec2test.Config{})
+	probed(t, c)
+	all := checker(t, c, c.provider(t, "c1", nil), &provisionrv1.Wish{LoadBalancers: []*provisionrv1.LoadBalancer{{Name: "web"}}})()
+	if got := strings.Join(all.with(provider.Permission, untold), " "); !strings.Contains(got, "RegisterTargets") {
+		t.Errorf("unknown are %s", got)
+	}
+}
+
 func TestCheckWithoutAChoiceOrRole(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})
 	probed(t, c)

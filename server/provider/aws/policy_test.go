@@ -81,8 +81,8 @@ func TestEachFeatureNeedsItsRowAndNoMore(t *testing.T) {
 		"bake":               {bakes: true},
 		"assume-role":        {role: "arn:aws:iam::123456789012:role/provisionr"},
 	}
-	if rows := len(iam.AWS.Features()); rows != len(uses)+1 { // TestCheckQuota has the last
-		t.Errorf("the policy has %d features, want %d", rows, len(uses)+1)
+	if rows := len(iam.AWS.Features()); rows != len(uses)+2 { // TestCheckQuota and the tests of balancers have the others
+		t.Errorf("the policy has %d features, want %d", rows, len(uses)+2)
 	}
 	for row, u := range uses {
 		t.Run(row, func(t *testing.T) {

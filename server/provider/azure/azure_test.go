@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/e2e/support/azuretest"
+	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -385,6 +386,14 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 		l.SetQuota("cores", 1)
 		l.SetQuota("PublicIPAddresses", 0)
 		l.same("without quota", l.findings(missing), []string{"PublicIPAddresses", "cores"})
+	})
+}
+
+func TestCheckOfAPoolBehindABalancer(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.wish.Network.Spec.HttpProxy, l.wish.LoadBalancers = "http://proxy.test", []*provisionrv1.LoadBalancer{{Name: "web/pool"}}
+		l.Allow("Microsoft.Storage/*")
+		l.same("missing", l.findings(missing), permissions.Azure.With("load-balancers").Names())
 	})
 }
 

@@ -39,8 +39,8 @@ func (b backendPool) entryOf(m *provisionrv1.BalancerTarget) *armnetwork.LoadBal
 	return nil
 }
 
-// backendPool reads the pool BALANCER/POOL or RESOURCEGROUP/BALANCER/POOL.
-func (p *Provider) backendPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b backendPool, err error) {
+// namedPool parses BALANCER/POOL or RESOURCEGROUP/BALANCER/POOL.
+func (p *Provider) namedPool(group *provisionrv1.LoadBalancer) (b backendPool, err error) {
 	parts := strings.Split(group.GetName(), "/")
 	if len(parts) == 2 {
 		parts = slices.Insert(parts, 0, p.group)
@@ -51,6 +51,14 @@ func (p *Provider) backendPool(ctx context.Context, group *provisionrv1.LoadBala
 	b.group, b.balancer, b.name = parts[0], parts[1], parts[2]
 	if group.GetPort() != 0 {
 		return b, invalid("the rules of %s set the ports: remove port", b)
+	}
+	return b, nil
+}
+
+// backendPool reads a pool.
+func (p *Provider) backendPool(ctx context.Context, group *provisionrv1.LoadBalancer) (b backendPool, err error) {
+	if b, err = p.namedPool(group); err != nil {
+		return b, err
 	}
 	got, err := p.backends.Get(ctx, b.group, b.balancer, b.name, nil)
 	answer, _ := errors.AsType[*azcore.ResponseError](err)

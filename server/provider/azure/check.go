@@ -43,6 +43,7 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 
 // scopes returns the resources at which a wish needs a row of permissions. subnetID may be "".
 func (p *Provider) scopes(row permissions.Row, w *provisionrv1.Wish, subnetID string) (ids []string) {
+	subscription := "/subscriptions/" + p.subscription
 	subnetID = cmp.Or(subnetID, p.groupID())
 	network, _, _ := strings.Cut(subnetID, "/subnets/")
 	switch {
@@ -51,7 +52,7 @@ func (p *Provider) scopes(row permissions.Row, w *provisionrv1.Wish, subnetID st
 	case !row.UsedBy(w):
 		return nil
 	case row.Scope == permissions.Subscription:
-		return []string{"/subscriptions/" + p.subscription}
+		return []string{subscription}
 	case row.Scope == permissions.Network:
 		return []string{network}
 	case row.Scope == permissions.Subnet:
@@ -60,6 +61,12 @@ func (p *Provider) scopes(row permissions.Row, w *provisionrv1.Wish, subnetID st
 		return []string{p.idOf(nearnessType, w.GetPlacement().GetGroup())}
 	case row.Feature == permissions.Identity:
 		return []string{p.idOf(identityType, w.GetPlacement().GetIdentity())}
+	case row.Feature == permissions.LoadBalancers:
+		for _, group := range w.GetLoadBalancers() {
+			if b, err := p.namedPool(group); err == nil { // Targets reports the error.
+				ids = append(ids, subscription+"/resourceGroups/"+b.group+"/providers/Microsoft.Network/loadBalancers/"+b.balancer)
+			}
+		}
 	case row.Feature == permissions.DiskKeys:
 		for _, d := range provider.AllDisks(w.GetHardware()) {
 			if d.GetKey() != "" {

@@ -115,14 +115,25 @@ func TestCheckAsksForWhatTheManualNames(t *testing.T) {
 	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
 	h.SetPermissions(nil)
 	basic, all := documented()
+	balanced := permissions.GCE.With("load-balancers").Names()
 	found := h.new(t, cluster, true).Check(t.Context(), wish(), nil)
 	for outcome, want := range map[provisionrv1.ProviderFinding_Outcome][]string{
 		provisionrv1.ProviderFinding_OUTCOME_MISSING: basic,
-		provisionrv1.ProviderFinding_OUTCOME_WARNING: allBut(all, slices.Concat(basic, onlyForBaking)...),
+		provisionrv1.ProviderFinding_OUTCOME_WARNING: allBut(all, slices.Concat(balanced, onlyForBaking)...),
 	} {
 		if diff := cmp.Diff(slices.Sorted(slices.Values(want)), subjects(found, outcome)); diff != "" {
 			t.Errorf("%s: %s", outcome, diff)
 		}
+	}
+}
+
+func TestCheckOfAPoolBehindABalancer(t *testing.T) {
+	h := &harness{Server: gcetest.Start(t, gcetest.Config{})}
+	h.SetPermissions(nil)
+	w := wish(func(w *provisionrv1.Wish) { w.LoadBalancers = []*provisionrv1.LoadBalancer{{Name: "web"}} })
+	missing := subjects(h.new(t, cluster, true).Check(t.Context(), w, nil), provisionrv1.ProviderFinding_OUTCOME_MISSING)
+	if diff := cmp.Diff(permissions.GCE.With("load-balancers").Names(), missing); diff != "" {
+		t.Error(diff)
 	}
 }
 

@@ -25,7 +25,8 @@ func newProviderPolicy(o *session.Options) *cobra.Command {
 
 The policy goes to standard output. Standard error says how to use it, and lists the features that
 need more permissions. Add those that your pools use with --with.`,
-		Example:           "  provisionr provider policy aws > policy.json\n  provisionr provider policy gce --with public-address,kept-disks,bake",
+		Example: `  provisionr provider policy aws > policy.json
+  provisionr provider policy gce --with public-address,kept-disks,bake`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.FixedCompletions(kinds, cobra.ShellCompDirectiveNoFileComp),
 		RunE: func(_ *cobra.Command, args []string) error {
