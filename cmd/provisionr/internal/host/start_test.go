@@ -103,3 +103,14 @@ func TestOnlyAppliesAProviderBeforeItsPools(t *testing.T) {
 	s.expect(`lab`, "provisionr get networks")
 	s.expect(`(?s)Nothing needs a person.*provisionr init`, "provisionr status")
 }
+
+func TestManualOnPolicies(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.expect(`provider policy vsphere`, s.doc("providers.md: init", "KIND", "vsphere"))
+	s.expect(`govc role.create provisionr-port-group`, s.doc("providers.md: provider policy KIND", "KIND", "vsphere"))
+	s.expect(`ec2:RunInstances`, s.doc("providers.md: provider policy aws"))
+	s.expect(`ec2:CreateImage`, s.doc("providers.md: provider policy aws --with", " > policy.json", ""))
+	s.expect(`includedPermissions`, s.doc("providers.md: provider policy gce"))
+	s.expect(`--role member`, s.doc("providers.md: provider policy openstack"))
+}
