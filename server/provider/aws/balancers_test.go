@@ -29,7 +29,8 @@ func behindELB(t *testing.T, status int, answer string) *Provider {
 }
 
 func elbList(action, list, member string) string {
-	return fmt.Sprintf("<%[1]sResponse><%[1]sResult><%[2]s><member>%[3]s</member></%[2]s></%[1]sResult></%[1]sResponse>", action, list, member)
+	return fmt.Sprintf("<%[1]sResponse><%[1]sResult><%[2]s><member>%[3]s</member></%[2]s></%[1]sResult></%[1]sResponse>",
+		action, list, member)
 }
 
 func TestBalancerStates(t *testing.T) {

@@ -27,7 +27,8 @@ func TestBalancer(t *testing.T) {
 				h.http = h.Client
 				var backends []gcetest.Backend
 				for _, zone := range []string{"-c", "-a", "-b"} {
-					backends = append(backends, gcetest.Backend{Zone: gcetest.Region + zone, Endpoints: test.endpoints, DefaultPort: test.defaultPort})
+					b := gcetest.Backend{Zone: gcetest.Region + zone, Endpoints: test.endpoints, DefaultPort: test.defaultPort}
+					backends = append(backends, b)
 				}
 				h.AddBackendService(test.service, backends...)
 				providertest.RunBalancer(t, providertest.Config{

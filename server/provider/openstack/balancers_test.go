@@ -87,7 +87,8 @@ func (o *octavia) settle() bool {
 
 func (o *octavia) listPools(r *http.Request) (int, any) {
 	all := []object{
-		{"id": "pool-1", "name": "web", "project_id": "p", "healthmonitor_id": o.monitor}, {"id": "pool-2", "name": "web", "project_id": "other"},
+		{"id": "pool-1", "name": "web", "project_id": "p", "healthmonitor_id": o.monitor},
+		{"id": "pool-2", "name": "web", "project_id": "other"},
 		{"id": "pool-3", "name": "twin", "project_id": "p"}, {"id": "pool-4", "name": "twin", "project_id": "p"},
 	}
 	for key, values := range r.URL.Query() {
