@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // The range of the polling interval, and how long a launch polls before it fails and must be retried. Volumes can only be attached
@@ -32,8 +33,8 @@ type diskAttacher struct {
 	instance types.Instance
 	// disks holds every disk seen in any lookup, so that one missing from a later lookup is not created again.
 	disks map[uint32]keptDisk
-	// grows records, by volume id, whether EC2 accepted a resize.
-	grows map[string]bool
+	// fitted has the volumes that are not to be resized again.
+	fitted map[string]bool
 }
 
 // attach returns when all kept disks are attached to the instance. The disks argument holds those that existed before the launch.
@@ -41,25 +42,13 @@ func (p *connected) attach(ctx context.Context, r *provisionrv1.LaunchRequest, m
 	if len(r.GetKeptDisks()) == 0 {
 		return nil
 	}
-	a := &diskAttacher{connected: p, request: r, instance: made, disks: disks, grows: map[string]bool{}}
+	a := &diskAttacher{connected: p, request: r, instance: made, disks: disks, fitted: map[string]bool{}}
 	return poll(ctx, a.step)
 }
 
 // poll polls until nothing is missing. The instance already exists, so errors that would imply otherwise become Unknown.
 func poll(ctx context.Context, step func(context.Context) (missing string, err error)) error {
-	began := time.Now()
-	for pause := minPoll; ; pause = min(2*pause, maxPoll) {
-		missing, err := step(ctx)
-		if err != nil || missing == "" {
-			return provider.Uncertain(err)
-		}
-		if err := provider.Sleep(ctx, pause); err != nil {
-			return provider.Errorf(provider.Unknown, "%s: the call was cut off: %w", missing, err)
-		}
-		if time.Since(began) > attachTimeout {
-			return provider.Errorf(provider.Unknown, "timed out: %s", missing)
-		}
-	}
+	return provider.Uncertain(driver.Await(ctx, minPoll, maxPoll, attachTimeout, func() (string, error) { return step(ctx) }))
 }
 
 // requireAlive returns the current state of an instance, or an error with the reason if it was terminated.
@@ -96,7 +85,7 @@ func (a *diskAttacher) step(ctx context.Context) (missing string, err error) {
 			return "", err
 		}
 		if state != "" {
-			missing = fmt.Sprintf("disk %d of %s (%s) is %s", n, a.request.GetSlot(), cmp.Or(d.id(), "new"), state)
+			missing = fmt.Sprintf("disk %d of %s (%s) is %s", n, a.request.GetSlot(), cmp.Or(d.ID, "new"), state)
 		}
 	}
 	return missing, nil
@@ -124,15 +113,18 @@ func (a *diskAttacher) create(ctx context.Context, n uint32) error {
 
 // advance grows or attaches a disk. It returns the disk's pending state, or "" once it is attached.
 func (a *diskAttacher) advance(ctx context.Context, d keptDisk) (string, error) {
-	if d.State == types.VolumeStateCreating || d.State == types.VolumeStateError {
-		return string(d.State), nil
+	if d.Raw.State == types.VolumeStateCreating || d.Raw.State == types.VolumeStateError {
+		return string(d.Raw.State), nil
 	}
-	if want := int32(a.request.GetHardware().GetDisks()[d.number-1].GetSizeGib()); awssdk.ToInt32(d.Size) < want {
-		if grows, err := a.grow(ctx, d, want); err != nil || grows {
-			return "growing", err
+	if !a.fitted[d.ID] {
+		a.fitted[d.ID] = true
+		if err := driver.FitDisk(ctx, a, a.request, d); provider.KindOf(err) == provider.Held {
+			a.log.WarnContext(ctx, "cannot resize the disk yet", "slot", d.Slot, "disk", d.Number, "volume", d.ID, "gib", d.GiB, "error", err)
+		} else if err != nil {
+			return "", err
 		}
 	}
-	if at := d.attachment(); at != nil {
+	if at := attachment(d.Raw); at != nil {
 		if at.State == types.VolumeAttachmentStateAttached || at.State == "" {
 			return "", nil
 		}
@@ -144,35 +136,10 @@ func (a *diskAttacher) advance(ctx context.Context, d keptDisk) (string, error) 
 	// A volume attached after the launch is not deleted with its instance ("Preserve data when an instance is terminated", EC2 User
 	// Guide).
 	_, err := a.ec2.AttachVolume(ctx, &ec2.AttachVolumeInput{
-		VolumeId: d.VolumeId, InstanceId: a.instance.InstanceId, Device: awssdk.String(deviceName(int(d.number - 1))),
+		VolumeId: &d.ID, InstanceId: a.instance.InstanceId, Device: awssdk.String(deviceName(int(d.Number - 1))),
 	})
 	if err != nil && !hasCode(err, "IncorrectState", "VolumeInUse", "InvalidInstanceID.NotFound", "InvalidVolume.NotFound") {
-		return "", a.classify(ctx, "attach disk "+d.id(), err)
+		return "", a.classify(ctx, "attach disk "+d.ID, err)
 	}
 	return "attaching", nil // the next poll shows why an attach failed
-}
-
-// grow resizes a disk and reports whether the resize is in progress. If EC2 cannot modify the volume yet, it keeps its size.
-func (a *diskAttacher) grow(ctx context.Context, d keptDisk, gib int32) (bool, error) {
-	if grows, asked := a.grows[d.id()]; asked {
-		return grows, nil
-	}
-	err := a.resize(ctx, d.id(), gib)
-	if err != nil && provider.KindOf(err) != provider.Held {
-		return false, err
-	}
-	if err != nil {
-		a.log.WarnContext(ctx, "cannot resize the disk yet", "slot", d.slot, "disk", d.number, "volume", d.id(), "gib", awssdk.ToInt32(d.Size), "wanted", gib, "error", err)
-	}
-	a.grows[d.id()] = err == nil
-	return err == nil, nil
-}
-
-// resize begins to enlarge a volume. It returns Held while EC2 allows no further modification (API reference, ModifyVolume).
-func (p *connected) resize(ctx context.Context, id string, gib int32) error {
-	_, err := p.ec2.ModifyVolume(ctx, &ec2.ModifyVolumeInput{VolumeId: &id, Size: &gib})
-	if err = p.classify(ctx, "grow disk "+id, err); hasCode(err, "IncorrectModificationState", "VolumeModificationRateExceeded") {
-		return provider.Errorf(provider.Held, "%w; EC2 modifies a volume four times in 24 hours at most, and one after the other", err)
-	}
-	return err
 }

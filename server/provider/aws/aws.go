@@ -7,8 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // userDataLimit in bytes before base64 ("Run commands when you launch an EC2 instance with user data input", EC2 User Guide).
@@ -43,6 +46,9 @@ type Config struct {
 
 // Provider launches instances for one cluster. It is safe for concurrent use.
 type Provider struct {
+	driver.Instances[types.Instance]
+	provider.DiskKeeper
+
 	config  Config
 	log     *slog.Logger
 	limiter *provider.Limiter
@@ -91,6 +97,8 @@ func New(config Config) (*Provider, error) {
 		config: config, limiter: config.Limiter,
 		log: config.Logger.With("provider", "aws", "region", config.Spec.GetRegion()),
 	}
+	p.Instances, p.DiskKeeper = driver.NewInstances(p.api), driver.Disks(p.api)
+	p.Cascades = true
 	if p.limiter == nil {
 		p.limiter = NewLimiter(config.CallsPerSecond)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // List implements provider.Provider: one paginated list for all pools. It is yielded when it is complete.
@@ -49,29 +50,12 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	}
 	// Recent launches are added after the read, so that launches and terminations during the read are accounted for.
 	all = append(all, p.recent.unseen(seen, time.Now())...)
-	if all, err = api.leftovers(ctx, all); err != nil {
-		return nil, err
-	}
-	p.notices.annotate(ctx, api, all, spot)
-	return all, nil
-}
-
-// leftovers adds volumes and interfaces of machines without an instance, as stopped instances of their own.
-func (p *connected) leftovers(ctx context.Context, all []provider.Instance) ([]provider.Instance, error) {
-	machines := map[string]bool{}
-	for _, i := range all {
-		machines[i.MachineID] = true
-	}
-	left, err := p.unattached(ctx, "")
+	left, err := api.unattached(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range left {
-		if l.machine != "" && !machines[l.machine] {
-			machines[l.machine] = true
-			all = append(all, provider.Instance{MachineID: l.machine, ProviderID: l.id, State: provider.Stopped})
-		}
-	}
+	all = driver.WithLeftovers(all, left)
+	p.notices.annotate(ctx, api, all, spot)
 	return all, nil
 }
 

@@ -18,6 +18,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -48,6 +49,9 @@ type Config struct {
 
 // Provider is a resource group in a region. All methods may be called concurrently.
 type Provider struct {
+	driver.Instances[*armcompute.VirtualMachine]
+	provider.DiskKeeper
+
 	cluster, subscription, group, region string
 	endpoint                             *url.URL
 
@@ -98,6 +102,7 @@ func New(c Config) (*Provider, error) {
 	if p.cluster == "" || p.subscription == "" || p.group == "" || p.region == "" {
 		return nil, invalid("subscription, resourceGroup and region are required")
 	}
+	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(vmAPI{p})), driver.Disks(driver.Opened(diskAPI{p}))
 	var err error
 	p.endpoint, err = url.Parse(strings.TrimRight(cmp.Or(c.Spec.GetManagement().GetUrl(), publicEndpoint), "/"))
 	switch {

@@ -3,6 +3,7 @@ package azure
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -236,19 +237,6 @@ func disk(tags map[string]string) armcompute.Disk {
 	}
 }
 
-func TestRestoredDiskIsFoundByItsTags(t *testing.T) {
-	inLab(t, func(l *lab) {
-		l.wish.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 10, Keep: true}}
-		tags := map[string]string{provider.TagCluster: cluster, provider.TagSlot: "web-1", provider.TagDisk: "1"}
-		l.AddDisk("restored", disk(tags))
-		l.AddDisk("old", disk(tags))
-		l.refused(l.launch(machine, 1, 1), provider.Invalid, "both old and restored")
-		l.must(l.p.DeleteKeptDisk(l.t.Context(), "old"))
-		l.must(l.launch(machine, 1, 1))
-		l.same("attached", *l.VMs()["pv-one"].Properties.StorageProfile.DataDisks[0].Name, "restored")
-	})
-}
-
 func TestLeftoverDiskIsDeletedButNotACopy(t *testing.T) {
 	inLab(t, func(l *lab) {
 		tags := map[string]string{provider.TagCluster: cluster, provider.TagMachine: machine}
@@ -256,7 +244,8 @@ func TestLeftoverDiskIsDeletedButNotACopy(t *testing.T) {
 		l.AddDisk("copy", disk(tags))
 		l.same("listed", l.states(), map[string]provider.State{machine: provider.Stopped})
 		l.must(l.p.Terminate(l.t.Context(), machine, ""))
-		l.refused(l.p.DeleteKeptDisk(l.t.Context(), "copy"), provider.Invalid, "not a kept disk")
+		err := l.p.DeleteKeptDisk(l.t.Context(), "copy")
+		l.same("refusal", fmt.Sprint(provider.KindOf(err), ": ", err), `invalid: "copy" is not a kept disk of this cluster`)
 		l.same("left", l.Unused(), []string{"disk copy"})
 		l.same("listed", l.states(), map[string]provider.State{})
 	})

@@ -11,6 +11,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 func (p *Provider) listDisks(ctx context.Context) ([]armcompute.Disk, error) {
@@ -18,18 +19,21 @@ func (p *Provider) listDisks(ctx context.Context) ([]armcompute.Disk, error) {
 		func(r armcompute.DisksClientListByResourceGroupResponse) []*armcompute.Disk { return r.Value })
 }
 
-// kept describes a kept disk of this cluster, or returns nil for any other.
-func (p *Provider) kept(d armcompute.Disk) *provisionrv1.KeptDisk {
+// keptDisk has a disk's name as its ID, and its resource ID as Raw.
+type keptDisk = driver.Disk[*string]
+
+// diskAPI implements driver.DiskAPI.
+type diskAPI struct{ *Provider }
+
+func (p diskAPI) diskOf(d armcompute.Disk) keptDisk {
+	k := keptDisk{
+		ID: val(d.Name), Slot: tag(d.Tags, provider.TagSlot), GiB: uint32(val(val(d.Properties).DiskSizeGB)),
+		Zone: strings.Join(vals(d.Zones), ""), Holder: strings.ToLower(base(val(d.ManagedBy))), Raw: d.ID,
+	}
 	name := tag(d.Tags, provider.TagDisk)
-	number, set := provider.ParseDiskName(name)
-	if provider.DiskName(number, set) != name || !p.owns(d.Location, d.Tags) || tag(d.Tags, provider.TagMachine) != "" {
-		return nil
-	}
-	k := &provisionrv1.KeptDisk{
-		Id: val(d.Name), Slot: tag(d.Tags, provider.TagSlot), Number: number, Set: set, SizeGib: uint32(val(val(d.Properties).DiskSizeGB)),
-		Zone: strings.Join(vals(d.Zones), ""), Machine: strings.ToLower(base(val(d.ManagedBy))),
-	}
-	if rest, ok := strings.CutPrefix(k.Machine, "pv-"); ok {
+	k.Number, k.Set = provider.ParseDiskName(name)
+	k.Kept = provider.DiskName(k.Number, k.Set) == name && p.owns(d.Location, d.Tags) && tag(d.Tags, provider.TagMachine) == ""
+	if rest, ok := strings.CutPrefix(k.Holder, "pv-"); ok {
 		k.Machine = "m-" + rest
 	}
 	if t := string(val(val(d.SKU).Name)); premium(t) {
@@ -38,55 +42,30 @@ func (p *Provider) kept(d armcompute.Disk) *provisionrv1.KeptDisk {
 	return k
 }
 
-// KeptDisks implements provider.DiskKeeper.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) (disks []*provisionrv1.KeptDisk, err error) {
+func (p diskAPI) ListDisks(ctx context.Context, _ string) (disks []keptDisk, err error) {
 	all, err := p.listDisks(ctx)
 	for _, d := range all {
-		if k := p.kept(d); k != nil && (slot == "" || k.GetSlot() == slot) {
-			disks = append(disks, k)
-		}
+		disks = append(disks, p.diskOf(d))
 	}
 	return disks, err
 }
 
-// GrowKeptDisk implements provider.DiskKeeper. Azure refuses what needs a detached disk: see the hints.
-func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
+func (p diskAPI) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	got, err := p.disks.Get(ctx, p.group, id, nil)
-	if err != nil {
-		return classify("read disk "+id, err)
-	}
-	if p.kept(got.Disk) == nil {
-		return invalid("%s is not a kept disk of this cluster", id)
-	}
-	return p.grow(ctx, &got.Disk, int32(gib))
+	return p.diskOf(got.Disk), classify("read disk "+id, err)
 }
 
-// grow gives a disk at least so many GiB.
-func (p *Provider) grow(ctx context.Context, d *armcompute.Disk, gib int32) error {
-	if val(val(d.Properties).DiskSizeGB) >= gib {
-		return nil
-	}
-	update := armcompute.DiskUpdate{Properties: &armcompute.DiskUpdateProperties{DiskSizeGB: &gib}}
-	poller, err := p.disks.BeginUpdate(ctx, p.group, val(d.Name), update, nil)
-	_, err = finish(ctx, "grow disk "+val(d.Name), poller, err)
+// GrowDisk is refused where Azure needs a detached disk: see the hints.
+func (p diskAPI) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
+	update := armcompute.DiskUpdate{Properties: &armcompute.DiskUpdateProperties{DiskSizeGB: new(int32(gib))}}
+	poller, err := p.disks.BeginUpdate(ctx, p.group, d.ID, update, nil)
+	_, err = finish(ctx, "grow disk "+d.ID, poller, err)
 	return err
 }
 
-// DeleteKeptDisk implements provider.DiskKeeper.
-func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	got, err := p.disks.Get(ctx, p.group, id, nil)
-	switch err = classify("read disk "+id, err); {
-	case notFound(err):
-		return nil
-	case err != nil:
-		return err
-	case p.kept(got.Disk) == nil:
-		return invalid("%s is not a kept disk of this cluster", id)
-	case val(got.ManagedBy) != "":
-		return provider.Errorf(provider.Held, "azure: disk %s is attached to VM %s", id, base(val(got.ManagedBy)))
-	}
-	poller, err := p.disks.BeginDelete(ctx, p.group, id, nil)
-	return deleted(ctx, "disk "+id, poller, err)
+func (p diskAPI) DeleteDisk(ctx context.Context, d keptDisk) error {
+	poller, err := p.disks.BeginDelete(ctx, p.group, d.ID, nil)
+	return deleted(ctx, "disk "+d.ID, poller, err)
 }
 
 // keptName returns the name of a slot's new disk. Names have at most 80 characters.
@@ -100,62 +79,47 @@ func (p *Provider) keptName(r *provisionrv1.LaunchRequest, number uint32) string
 
 // slotDisks returns the existing kept disks of a launch by number, if it can have them all. Tags identify a disk, so that users can
 // put a restored one in its place. Lists lag, so each is also read by the name that it would have.
-func (p *Provider) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (map[uint32]*armcompute.Disk, error) {
+func (p diskAPI) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	listed, err := p.KeptDisks(ctx, r.GetSlot())
+	listed, err := p.ListDisks(ctx, r.GetSlot())
 	if err != nil {
 		return nil, err
 	}
-	disks := map[uint32]*armcompute.Disk{}
+	var names []string
 	for _, number := range r.GetKeptDisks() {
-		names := []string{p.keptName(r, number)}
-		for _, k := range listed {
-			if k.GetNumber() == number && k.GetSet() == r.GetDiskSet() && !strings.EqualFold(k.GetId(), names[0]) {
-				names = append(names, k.GetId())
-			}
+		names = append(names, p.keptName(r, number))
+	}
+	for _, d := range listed {
+		if d.WantedBy(r) && !slices.Contains(names, strings.ToLower(d.ID)) {
+			names = append(names, d.ID)
 		}
-		if disks[number], err = p.slotDisk(ctx, r, number, names); err != nil {
+	}
+	var fresh []keptDisk
+	taken := map[string]bool{}
+	for _, name := range names {
+		if d, err := p.GetDisk(ctx, name); err == nil {
+			fresh, taken[name] = append(fresh, d), true
+		} else if !notFound(err) {
 			return nil, err
 		}
 	}
-	return disks, nil
-}
-
-// slotDisk returns the one of the named disks that has that number in the launch's slot, or nil if it can be created under the first name.
-func (p *Provider) slotDisk(ctx context.Context, r *provisionrv1.LaunchRequest, number uint32, names []string) (*armcompute.Disk, error) {
-	var found *armcompute.Disk
-	taken := false
-	for i, name := range names {
-		got, err := p.disks.Get(ctx, p.group, name, nil)
-		k := p.kept(got.Disk)
-		switch err = classify("read disk "+name, err); {
-		case notFound(err):
-		case err != nil:
-			return nil, err
-		case k.GetSlot() != r.GetSlot() || k.GetNumber() != number || k.GetSet() != r.GetDiskSet():
-			taken = taken || i == 0
-		case found != nil:
-			return nil, invalid("both %s and %s are disk %d of %s: set the tag %s of one to 0",
-				val(found.Name), name, number, r.GetSlot(), provider.TagDisk)
-		case k.GetMachine() != "" && k.GetMachine() != r.GetMachineId():
-			return nil, provider.Errorf(provider.Held, "azure: disk %s is attached to VM %s", name, base(val(got.ManagedBy)))
-		case k.GetZone() != "" && k.GetZone() != r.GetChoice().GetZone():
-			return nil, invalid("disk %s is in zone %s, and the machine would not be", name, k.GetZone())
-		default:
-			found = &got.Disk
-		}
+	found, err := driver.InheritDisks(ctx, p, r, fresh)
+	if err != nil {
+		return nil, err
 	}
-	if found == nil && taken {
-		return nil, invalid("disk %s lacks the tags of disk %d of %s: restore them, or delete it", names[0], number, r.GetSlot())
+	for _, number := range r.GetKeptDisks() {
+		if name := p.keptName(r, number); taken[name] && !found[number].Kept {
+			return nil, invalid("disk %s lacks the tags of disk %d of %s: restore them, or delete it", name, number, r.GetSlot())
+		}
 	}
 	return found, nil
 }
 
 // attachKept gives a VM its kept disks. existing has those that need not be created.
 func (p *Provider) attachKept(
-	ctx context.Context, r *provisionrv1.LaunchRequest, vm *armcompute.VirtualMachine, existing map[uint32]*armcompute.Disk,
+	ctx context.Context, r *provisionrv1.LaunchRequest, vm *armcompute.VirtualMachine, existing map[uint32]keptDisk,
 ) error {
 	storage := val(val(vm.Properties).StorageProfile)
 	if r.GetHardware().GetRootDisk().GetKeep() {
@@ -170,12 +134,19 @@ func (p *Provider) attachKept(
 	for _, number := range r.GetKeptDisks() {
 		// The VM lists a disk even if attaching it failed.
 		listed := slices.ContainsFunc(vals(storage.DataDisks), func(d armcompute.DataDisk) bool { return val(d.Lun) == *lun(number) })
-		if listed && val(val(existing[number]).ManagedBy) != "" {
+		d, exists := existing[number]
+		if listed && d.Holder != "" {
 			continue
 		}
-		id, err := p.ensureDisk(ctx, r, number, existing[number])
-		if err != nil {
-			return err
+		id := d.Raw
+		if !exists {
+			name := p.keptName(r, number)
+			poller, err := p.disks.BeginCreateOrUpdate(ctx, p.group, name, p.keptDiskRequest(r, number), nil)
+			made, err := finish(ctx, "create disk "+name, poller, err)
+			if err != nil {
+				return err
+			}
+			id = made.ID
 		}
 		attach.DataDisksToAttach = append(attach.DataDisksToAttach, &armcompute.DataDisksToAttach{
 			DiskID: id, Lun: lun(number), Caching: new(armcompute.CachingTypesNone), DeleteOption: new(armcompute.DiskDeleteOptionTypesDetach),
@@ -187,16 +158,4 @@ func (p *Provider) attachKept(
 	poller, err := p.vms.BeginAttachDetachDataDisks(ctx, p.group, val(vm.Name), attach, nil)
 	_, err = finish(ctx, "attach the kept disks of "+r.GetSlot(), poller, err)
 	return err
-}
-
-// ensureDisk creates a kept disk if old is nil, or grows it, and returns its ID.
-func (p *Provider) ensureDisk(ctx context.Context, r *provisionrv1.LaunchRequest, number uint32, old *armcompute.Disk) (*string, error) {
-	wanted := p.keptDiskRequest(r, number)
-	if old == nil {
-		name := p.keptName(r, number)
-		poller, err := p.disks.BeginCreateOrUpdate(ctx, p.group, name, wanted, nil)
-		made, err := finish(ctx, "create disk "+name, poller, err)
-		return made.ID, err
-	}
-	return old.ID, p.grow(ctx, old, *wanted.Properties.DiskSizeGB)
 }

@@ -25,7 +25,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	disks, err := p.slotDisks(ctx, r)
+	disks, err := diskAPI{p}.slotDisks(ctx, r)
 	if err != nil && vm != nil {
 		err = provider.Uncertain(err)
 	}

@@ -10,20 +10,29 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // maxSerialLog bounds how much of a console is downloaded, in bytes. Blob storage cannot be asked for only the end.
 const maxSerialLog = 32 << 20
 
-// Terminate implements provider.Provider. Azure deletes a VM's disks, interface and address with it, but not if its creation failed.
-func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
+// vmAPI implements driver.InstanceAPI.
+type vmAPI struct{ *Provider }
+
+func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) ([]driver.Instance[*armcompute.VirtualMachine], error) {
 	vm, err := p.vm(ctx, machineID)
-	if vm != nil {
-		err = p.deleteVM(ctx, vm)
+	if vm == nil {
+		return nil, provider.Uncertain(err)
 	}
-	if err != nil {
-		return provider.Uncertain(err)
-	}
+	return []driver.Instance[*armcompute.VirtualMachine]{{ID: nameOf(machineID), Raw: vm}}, nil
+}
+
+func (p vmAPI) DeleteInstance(ctx context.Context, vm *armcompute.VirtualMachine, _ bool) error {
+	return p.deleteVM(ctx, vm)
+}
+
+// DeleteLeftovers deletes the disks, interface and address, which Azure does not delete with a VM whose creation failed.
+func (p vmAPI) DeleteLeftovers(ctx context.Context, machineID string) error {
 	unused, err := p.unused(ctx, func(string) bool { return false })
 	if err == nil {
 		err = p.deleteDisks(ctx, machineID, unused[machineID])
@@ -91,35 +100,16 @@ func (p *Provider) deleteDisks(ctx context.Context, machineID string, names []st
 	return nil
 }
 
-// Prune implements provider.Provider. A machine cannot have two VMs.
-func (p *Provider) Prune(context.Context, string, string) error { return nil }
-
-// exists returns NotFound if a machine has no VM.
-func (p *Provider) exists(ctx context.Context, machineID string) error {
-	vm, err := p.vm(ctx, machineID)
-	if err == nil && vm == nil {
-		return provider.Errorf(provider.NotFound, "azure: machine %s has no VM", machineID)
-	}
-	return err
+func (p vmAPI) RestartInstance(ctx context.Context, vm *armcompute.VirtualMachine) error {
+	_, err := p.vms.BeginRestart(ctx, p.group, val(vm.Name), nil)
+	return classify("restart VM "+val(vm.Name), err)
 }
 
-// Restart implements provider.Provider.
-func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
-	if err := p.exists(ctx, machineID); err != nil {
-		return err
-	}
-	_, err := p.vms.BeginRestart(ctx, p.group, nameOf(machineID), nil)
-	return classify("restart VM "+nameOf(machineID), err)
-}
-
-// Console implements provider.Provider with the serial log of boot diagnostics. Its URL carries a signature, and needs no token.
-func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
-	if err := p.exists(ctx, machineID); err != nil {
-		return "", err
-	}
-	what := "read the console of VM " + nameOf(machineID)
+// ReadConsole downloads the serial log of boot diagnostics. Its URL carries a signature, and needs no token.
+func (p vmAPI) ReadConsole(ctx context.Context, vm *armcompute.VirtualMachine) (string, error) {
+	what := "read the console of VM " + val(vm.Name)
 	options := armcompute.VirtualMachinesClientRetrieveBootDiagnosticsDataOptions{SasURIExpirationTimeInMinutes: new(int32(5))}
-	links, err := p.vms.RetrieveBootDiagnosticsData(ctx, p.group, nameOf(machineID), &options)
+	links, err := p.vms.RetrieveBootDiagnosticsData(ctx, p.group, val(vm.Name), &options)
 	if err != nil {
 		return "", classify(what, err)
 	}
@@ -141,5 +131,5 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	}
 	log, err := io.ReadAll(io.LimitReader(response.Body, maxSerialLog))
 	// The blob is padded to whole pages.
-	return provider.ConsoleTail(strings.TrimRight(string(log), "\x00"), provider.ConsoleLimit), classify(what, err)
+	return strings.TrimRight(string(log), "\x00"), classify(what, err)
 }

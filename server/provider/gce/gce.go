@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Limits and defaults.
@@ -55,6 +56,9 @@ type Config struct {
 
 // Provider is a region of a project. All methods may be called concurrently.
 type Provider struct {
+	driver.Instances[*compute.Instance]
+	provider.DiskKeeper
+
 	config  Config
 	cluster string
 	project string
@@ -66,7 +70,7 @@ type Provider struct {
 	service *compute.Service // nil until the first call
 
 	cache     provider.Cache
-	leftovers leftovers
+	leftovers driver.Sweep
 	warned    sync.Map // fallback warnings already logged
 	used      sync.Map // projects whose firewall rules were changed
 }
@@ -105,10 +109,12 @@ func New(c Config) (*Provider, error) {
 	if c.Limiter == nil {
 		c.Limiter = newLimiter(c.CallsPerSecond)
 	}
-	return &Provider{
+	p := &Provider{
 		config: c, cluster: c.ClusterID, project: c.Spec.GetProject(), region: c.Spec.GetRegion(),
 		limiter: c.Limiter, log: c.Logger.With("provider", "gce", "project", c.Spec.GetProject(), "region", c.Spec.GetRegion()),
-	}, nil
+	}
+	p.Instances, p.DiskKeeper = driver.NewInstances(p.open), driver.Disks(p.open)
+	return p, nil
 }
 
 // Capabilities implements provider.Provider.
@@ -145,4 +151,15 @@ func (p *Provider) api(ctx context.Context) (*compute.Service, error) {
 	}
 	p.service = service
 	return service, nil
+}
+
+// connected implements driver.InstanceAPI and driver.DiskAPI.
+type connected struct {
+	*Provider
+	compute *compute.Service
+}
+
+func (p *Provider) open(ctx context.Context) (connected, error) {
+	api, err := p.api(ctx)
+	return connected{p, api}, err
 }

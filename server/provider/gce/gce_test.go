@@ -2,6 +2,7 @@ package gce_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -346,6 +347,27 @@ func TestKeptDiskIsNoLeftover(t *testing.T) {
 		time.Sleep(time.Hour)
 		if all := list(t, p); len(all) != 0 {
 			t.Errorf("the kept disk is listed: %v", all)
+		}
+	})
+}
+
+func TestSlotInheritsItsLastLegacyDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s, p := start(t, gcetest.Config{})
+		w := wish(func(w *provisionrv1.Wish) {
+			w.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 10, Keep: true}}}
+		})
+		for n, kept := range [][]uint32{nil, nil, {1}} {
+			r := request(t, p, fmt.Sprint("m-", n), w)
+			r.Request.KeptDisks = kept
+			i, err := p.Launch(t.Context(), r)
+			if err := errors.Join(err, p.Terminate(t.Context(), i.MachineID, "")); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Hour)
+		}
+		if got := s.Requested("pv-2")[0].Disks[1].Source; !strings.HasSuffix(got, "/pv-1-1") {
+			t.Errorf("got the disk %q, want that of m-1", got)
 		}
 	})
 }

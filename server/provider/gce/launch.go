@@ -52,7 +52,7 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 			}
 		}
 	}
-	sources, err := p.prepareKeptDisks(ctx, api, r)
+	sources, err := connected{p, api}.prepareKeptDisks(ctx, r)
 	if err == nil {
 		err = p.checkAddressFree(ctx, api, r)
 	}

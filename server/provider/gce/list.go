@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/api/compute/v1"
@@ -16,6 +15,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Field masks for lists. They omit the metadata, whose user-data makes up most of an instance.
@@ -33,95 +33,40 @@ const (
 // diskPrefix marks the provider id of a leftover disk.
 const diskPrefix = "disks/"
 
-// leftovers caches the disks without an instance. The lock is not held during API calls, so a slow sweep blocks no other caller.
-type leftovers struct {
-	sync.Mutex
-	swept time.Time
-	disks []*compute.Disk
-	// sweeps counts the sweeps in progress. forgotten holds the machines whose disks were deleted since the first of them began.
-	sweeps    int
-	forgotten map[string]bool
-}
-
 // List implements provider.Provider.
 func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return func(yield func(provider.Instance, error) bool) {
+	return provider.ListAll(func() ([]provider.Instance, error) {
 		api, err := p.api(ctx)
 		if err != nil {
-			yield(provider.Instance{}, err)
-			return
+			return nil, err
 		}
 		// List disks before instances, so that the disk of an instance being created is not mistaken for a leftover.
-		disks, err := p.leftoverDisks(ctx, api)
+		left, err := p.leftoverDisks(ctx, api)
 		if err != nil {
-			yield(provider.Instance{}, err)
-			return
+			return nil, err
 		}
-		has := map[string]bool{}
+		var all []provider.Instance
 		for i, err := range p.instances(ctx, api, "labels."+clusterLabel+"="+p.cluster) {
 			if err != nil {
-				yield(provider.Instance{}, err)
-				return
+				return nil, err
 			}
-			has[i.Labels[machineLabel]] = true
-			if !yield(instanceOf(i), nil) {
-				return
-			}
+			all = append(all, instanceOf(i))
 		}
-		for _, d := range disks {
-			if machine := d.Labels[machineLabel]; !has[machine] {
-				has[machine] = true
-				if !yield(provider.Instance{MachineID: machine, ProviderID: base(d.Zone) + "/" + diskPrefix + d.Name, State: provider.Stopped}, nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// leftoverDisks returns the cluster's disks without an instance. The result is cached for Config.Sweep.
-func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]*compute.Disk, error) {
-	l := &p.leftovers
-	l.Lock()
-	if !l.swept.IsZero() && time.Since(l.swept) < p.config.Sweep {
-		defer l.Unlock()
-		return l.disks, nil
-	}
-	l.sweeps++
-	l.Unlock()
-	disks, err := p.unusedDisks(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+machineLabel+":*)")
-	l.Lock()
-	defer l.Unlock()
-	forgotten := l.forgotten
-	if l.sweeps--; l.sweeps == 0 {
-		l.forgotten = nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	l.disks = slices.DeleteFunc(disks, func(d *compute.Disk) bool {
-		if forgotten[d.Labels[machineLabel]] {
-			return true
-		}
-		made, err := time.Parse(time.RFC3339, d.CreationTimestamp)
-		return err == nil && time.Since(made) < diskGrace
+		return driver.WithLeftovers(all, left), nil
 	})
-	l.swept = time.Now()
-	return l.disks, nil
 }
 
-// forgetLeftovers removes a machine's disks from the cached leftovers.
-func (p *Provider) forgetLeftovers(machineID string) {
-	l := &p.leftovers
-	l.Lock()
-	defer l.Unlock()
-	if l.sweeps > 0 {
-		if l.forgotten == nil {
-			l.forgotten = map[string]bool{}
+// leftoverDisks returns the cluster's disks without an instance.
+func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]provider.Instance, error) {
+	return p.leftovers.Leftovers(func() (left []provider.Instance, valid time.Duration, err error) {
+		disks, err := p.unusedDisks(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+machineLabel+":*)")
+		for _, d := range disks {
+			if made, err := time.Parse(time.RFC3339, d.CreationTimestamp); err != nil || time.Since(made) >= diskGrace {
+				left = append(left, provider.Instance{MachineID: d.Labels[machineLabel], ProviderID: base(d.Zone) + "/" + diskPrefix + d.Name})
+			}
 		}
-		l.forgotten[machineID] = true
-	}
-	l.disks = slices.DeleteFunc(slices.Clone(l.disks), func(d *compute.Disk) bool { return d.Labels[machineLabel] == machineID })
+		return left, p.config.Sweep, err
+	})
 }
 
 // instances yields the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the

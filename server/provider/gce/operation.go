@@ -24,9 +24,11 @@ func (p *Provider) awaitOperation(ctx context.Context, api *compute.Service, ver
 	if zone == "" {
 		project = cmp.Or(projectOf(o.SelfLink), p.project)
 	}
-	for pause := firstPause; o.Status != "DONE"; pause = min(2*pause, longPause) {
-		asked, name := time.Now(), o.Name
-		var err error
+	if o.Status == "DONE" {
+		return o, nil
+	}
+	name := o.Name
+	err := provider.Await(ctx, firstPause, longPause, func() (done bool, err error) {
 		if zone != "" {
 			o, err = api.ZoneOperations.Wait(p.project, zone, name).Context(ctx).Do()
 		} else {
@@ -39,18 +41,10 @@ func (p *Provider) awaitOperation(ctx context.Context, api *compute.Service, ver
 				o, err = api.GlobalOperations.Get(project, name).Context(ctx).Do()
 			}
 		}
-		if err != nil {
-			// An operation that cannot be read, or has expired, may still have taken effect.
-			return nil, provider.Uncertain(p.classify(verb, err))
-		}
-		if o.Status == "DONE" {
-			break
-		}
-		if err := provider.Sleep(ctx, pause-time.Since(asked)); err != nil {
-			return nil, provider.Errorf(provider.Unknown, "gce: cannot %s: waiting for operation %s: %w", verb, o.Name, err)
-		}
-	}
-	return o, nil
+		// An operation that cannot be read, or has expired, may still have taken effect.
+		return err == nil && o.Status == "DONE", provider.Uncertain(p.classify(verb, err))
+	})
+	return o, err
 }
 
 // awaitSuccess waits for an operation that must succeed.

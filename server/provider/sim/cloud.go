@@ -58,7 +58,7 @@ type Cloud struct {
 	ended     map[machineKey]bool
 	endOrder  []machineKey
 	leftovers map[machineKey]*Instance
-	disks     map[diskKey]*keptDisk
+	disks     map[string]keptDisk
 	groups    map[groupKey]*group
 	baked     map[string]*bakedImage
 	targets   map[targetKey]target

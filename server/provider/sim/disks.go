@@ -8,121 +8,105 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// diskKey is the identity of a kept disk.
-type diskKey struct {
-	cluster, slot string
-	number, set   uint32
-}
+// keptDisk has its cluster as Raw. Its holder counts for as long as that exists.
+type keptDisk = driver.Disk[string]
 
-// keptDisk is a disk that outlives instances. It is attached to instance for as long as that exists.
-type keptDisk struct {
-	id, zone, instance string
-	gib                uint32
-}
+// served implements driver.DiskAPI and driver.InstanceAPI within one call, which holds the cloud's lock.
+type served struct{ *Provider }
 
-// holder is the machine that has the disk, or "".
-func (c *Cloud) holder(d *keptDisk) string {
-	if i := c.instances[d.instance]; i != nil {
-		return i.MachineID
-	}
-	return ""
-}
-
-// checkNotHeld refuses a launch whose disks or reserved address another machine has.
-func (c *Cloud) checkNotHeld(cluster string, r *provisionrv1.LaunchRequest) error {
+// claim returns the existing disks of a launch, if it can have them and its reserved address.
+func (p served) claim(r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error) {
 	if address := r.GetPublicAddress(); address != "" {
-		for _, i := range c.instances {
+		for _, i := range p.cloud.instances {
 			if i.Request.GetPublicAddress() == address && i.MachineID != r.GetMachineId() {
-				return provider.Errorf(provider.Held, "address %s of %s is in use by machine %s", address, r.GetSlot(), i.MachineID)
+				return nil, provider.Errorf(provider.Held, "address %s of %s is in use by machine %s", address, r.GetSlot(), i.MachineID)
 			}
 		}
 	}
-	for _, n := range r.GetKeptDisks() {
-		d := c.disks[diskKey{cluster, r.GetSlot(), n, r.GetDiskSet()}]
-		if d == nil {
-			continue
-		}
-		if by := c.holder(d); by != "" && by != r.GetMachineId() {
-			return provider.Errorf(provider.Held, "disk %d of %s (%s) is attached to %s, which is machine %s", n, r.GetSlot(), d.id, d.instance, by)
-		}
-	}
-	return nil
+	return driver.MatchDisks(r, "", p.kept(r.GetSlot()))
 }
 
 // attach gives an instance one kept disk of its slot, which is made if there is none.
-func (c *Cloud) attach(cluster string, r *provisionrv1.LaunchRequest, instance string, n uint32) error {
-	if err := c.checkNotHeld(cluster, r); err != nil {
+func (p served) attach(r *provisionrv1.LaunchRequest, instance string, n uint32) error {
+	existing, err := p.claim(r)
+	if err != nil {
 		return err
 	}
-	i, key := c.instances[instance], diskKey{cluster, r.GetSlot(), n, r.GetDiskSet()}
+	c, i := p.cloud, p.cloud.instances[instance]
 	if i == nil {
 		return provider.Errorf(provider.Unknown, "there is no instance %s any more", instance)
 	}
-	zone, gib := i.Request.GetChoice().GetZone(), r.GetHardware().GetDisks()[n-1].GetSizeGib()
-	d := c.disks[key]
-	switch {
-	case d == nil:
-		if c.disks == nil {
-			c.disks = map[diskKey]*keptDisk{}
-		}
+	d, exists := existing[n]
+	switch zone := i.Request.GetChoice().GetZone(); {
+	case !exists:
 		c.serial++
-		d = &keptDisk{id: fmt.Sprintf("disk-%08d", c.serial), zone: zone}
-		c.disks[key] = d
-	case d.zone != zone:
-		return provider.Errorf(provider.Invalid, "disk %s is in zone %q, instance %s in %q", d.id, d.zone, instance, zone)
+		d = keptDisk{
+			ID: fmt.Sprintf("disk-%08d", c.serial), Slot: r.GetSlot(), Number: n, Set: r.GetDiskSet(), Zone: zone, Kept: true, Raw: p.cluster,
+		}
+	case d.Zone != zone:
+		return provider.Errorf(provider.Invalid, "disk %s is in zone %q, instance %s in %q", d.ID, d.Zone, instance, zone)
 	}
-	d.instance, d.gib = instance, max(d.gib, gib)
+	if c.disks == nil {
+		c.disks = map[string]keptDisk{}
+	}
+	d.Holder, d.Machine = instance, i.MachineID
+	d.GiB = max(d.GiB, r.GetHardware().GetDisks()[n-1].GetSizeGib())
+	c.disks[d.ID] = d
 	return nil
 }
+
+func (p served) kept(slot string) (all []keptDisk) {
+	for _, d := range p.cloud.disks {
+		if p.cloud.instances[d.Holder] == nil {
+			d.Holder, d.Machine = "", ""
+		}
+		if d.Raw == p.cluster && (slot == "" || d.Slot == slot) {
+			all = append(all, d)
+		}
+	}
+	slices.SortFunc(all, func(a, b keptDisk) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
+func (p served) ListDisks(_ context.Context, slot string) ([]keptDisk, error) {
+	return p.kept(slot), nil
+}
+
+func (p served) GetDisk(ctx context.Context, id string) (keptDisk, error) {
+	return driver.FindDisk(ctx, p, "", id)
+}
+
+func (p served) GrowDisk(_ context.Context, d keptDisk, gib uint32) error {
+	d.GiB = gib
+	p.cloud.disks[d.ID] = d
+	return nil
+}
+
+func (p served) DeleteDisk(_ context.Context, d keptDisk) error {
+	delete(p.cloud.disks, d.ID)
+	return nil
+}
+
+func (p *Provider) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(served{p})) }
 
 // KeptDisks implements provider.DiskKeeper.
 func (p *Provider) KeptDisks(ctx context.Context, slot string) (all []*provisionrv1.KeptDisk, err error) {
 	err = p.call(ctx, opDisks, "", func() error {
-		all = p.cloud.kept(p.cluster, slot)
-		return nil
+		all, err = p.keeper().KeptDisks(ctx, slot)
+		return err
 	})
 	return all, err
 }
 
-func (c *Cloud) kept(cluster, slot string) (all []*provisionrv1.KeptDisk) {
-	for key, d := range c.disks {
-		if key.cluster == cluster && (slot == "" || key.slot == slot) {
-			all = append(all, &provisionrv1.KeptDisk{
-				Id: d.id, Slot: key.slot, Number: key.number, Set: key.set, SizeGib: d.gib, Zone: d.zone, Machine: c.holder(d),
-			})
-		}
-	}
-	slices.SortFunc(all, func(a, b *provisionrv1.KeptDisk) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	return all
-}
-
 // GrowKeptDisk implements provider.DiskKeeper.
 func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	return p.call(ctx, opGrowDisk, "", func() error {
-		for key, d := range p.cloud.disks {
-			if d.id == id && key.cluster == p.cluster {
-				d.gib = max(d.gib, gib)
-				return nil
-			}
-		}
-		return provider.Errorf(provider.NotFound, "there is no kept disk %s", id)
-	})
+	return p.call(ctx, opGrowDisk, "", func() error { return p.keeper().GrowKeptDisk(ctx, id, gib) })
 }
 
 // DeleteKeptDisk implements provider.DiskKeeper.
 func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	return p.call(ctx, opDeleteDisk, "", func() error {
-		for key, d := range p.cloud.disks {
-			if d.id != id || key.cluster != p.cluster {
-				continue
-			}
-			if by := p.cloud.holder(d); by != "" {
-				return provider.Errorf(provider.Held, "disk %s is attached to %s, which is machine %s", id, d.instance, by)
-			}
-			delete(p.cloud.disks, key)
-		}
-		return nil
-	})
+	return p.call(ctx, opDeleteDisk, "", func() error { return p.keeper().DeleteKeptDisk(ctx, id) })
 }

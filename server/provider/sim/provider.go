@@ -10,6 +10,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Provider reaches a Cloud on behalf of one cluster.
@@ -64,7 +65,11 @@ func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provid
 		return provider.Instance{}, err
 	}
 	if len(r.Request.GetKeptDisks()) > 0 || r.Request.GetPublicAddress() != "" {
-		if err := p.call(ctx, opDisks, id, func() error { return p.cloud.checkNotHeld(p.cluster, r.Request) }); err != nil {
+		err := p.call(ctx, opDisks, id, func() error {
+			_, err := served{p}.claim(r.Request)
+			return err
+		})
+		if err != nil {
 			return provider.Instance{}, err
 		}
 	}
@@ -73,7 +78,7 @@ func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provid
 		return provider.Instance{}, err
 	}
 	for _, n := range r.Request.GetKeptDisks() {
-		if err := p.call(ctx, opAttach, id, func() error { return p.cloud.attach(p.cluster, r.Request, made.ProviderID, n) }); err != nil {
+		if err := p.call(ctx, opAttach, id, func() error { return served{p}.attach(r.Request, made.ProviderID, n) }); err != nil {
 			return provider.Instance{}, err
 		}
 	}
@@ -101,48 +106,52 @@ func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made
 	return made, err
 }
 
+func (p *Provider) instances() driver.Instances[*Instance] {
+	return driver.NewInstances(driver.Opened(served{p}))
+}
+
 // Terminate implements provider.Provider.
-func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
-	return p.call(ctx, opTerminate, machineID, func() error {
-		key := machineKey{p.cluster, machineID}
-		for _, i := range p.cloud.instancesOf(key) {
-			p.cloud.remove(i, true)
-		}
-		delete(p.cloud.leftovers, key)
-		return nil
-	})
+func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) error {
+	return p.call(ctx, opTerminate, machineID, func() error { return p.instances().Terminate(ctx, machineID, providerID) })
 }
 
 // Restart implements provider.Provider.
-func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
-	return p.call(ctx, opRestart, machineID, func() error {
-		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
-		if len(there) == 0 {
-			return provider.Errorf(provider.NotFound, "no machine %q", machineID)
-		}
-		there[0].Restarts++
-		select {
-		case there[0].restarted <- struct{}{}:
-		default: // It has yet to act on the last one.
-		}
-		return nil
-	})
+func (p *Provider) Restart(ctx context.Context, machineID, providerID string) error {
+	return p.call(ctx, opRestart, machineID, func() error { return p.instances().Restart(ctx, machineID, providerID) })
 }
 
 // Prune implements provider.Provider.
 func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
-	return p.call(ctx, opPrune, machineID, func() error {
-		if i := p.cloud.instances[keep]; i == nil || i.MachineID != machineID || i.Cluster != p.cluster {
-			return provider.Errorf(provider.NotFound, "machine %s has no instance %q to keep", machineID, keep)
-		}
-		for _, i := range p.cloud.instancesOf(machineKey{p.cluster, machineID}) {
-			if i.ProviderID != keep {
-				p.cloud.remove(i, false)
-			}
-		}
-		return nil
-	})
+	return p.call(ctx, opPrune, machineID, func() error { return p.instances().Prune(ctx, machineID, keep) })
 }
+
+func (p served) FindInstances(_ context.Context, machineID, _ string) (all []driver.Instance[*Instance], err error) {
+	for _, i := range p.cloud.instancesOf(machineKey{p.cluster, machineID}) {
+		all = append(all, driver.Instance[*Instance]{ID: i.ProviderID, Raw: i})
+	}
+	return all, nil
+}
+
+func (p served) DeleteInstance(_ context.Context, i *Instance, duplicate bool) error {
+	p.cloud.remove(i, !duplicate)
+	return nil
+}
+
+func (p served) DeleteLeftovers(_ context.Context, machineID string) error {
+	delete(p.cloud.leftovers, machineKey{p.cluster, machineID})
+	return nil
+}
+
+func (served) RestartInstance(_ context.Context, i *Instance) error {
+	i.Restarts++
+	select {
+	case i.restarted <- struct{}{}:
+	default: // It has yet to act on the last one.
+	}
+	return nil
+}
+
+func (served) ReadConsole(_ context.Context, i *Instance) (string, error) { return i.Console, nil }
 
 // Resolve implements provider.Provider.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (offer *provisionrv1.Offer, err error) {
@@ -181,14 +190,10 @@ func (p *Provider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (
 }
 
 // Console implements provider.Provider.
-func (p *Provider) Console(ctx context.Context, machineID, _ string) (text string, err error) {
+func (p *Provider) Console(ctx context.Context, machineID, providerID string) (text string, err error) {
 	err = p.call(ctx, opConsole, machineID, func() error {
-		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
-		if len(there) == 0 {
-			return provider.Errorf(provider.NotFound, "no machine %q", machineID)
-		}
-		text = there[0].Console
-		return nil
+		text, err = p.instances().Console(ctx, machineID, providerID)
+		return err
 	})
 	return text, err
 }
