@@ -55,6 +55,8 @@ type Project struct {
 	// Created holds the request of each server that was ever created, and Resets counts its resets, by ID.
 	Created map[int64]schema.ServerCreateRequest
 	Resets  map[int64]int
+	// PowerCuts counts the servers that were deleted while they ran.
+	PowerCuts int
 	// Violations describes the requests that no client should send.
 	Violations []string
 
@@ -104,6 +106,7 @@ func New(c Config) *Server {
 		"GET /ssh_keys": s.listKeys, "GET /placement_groups": s.listGroups, "GET /actions": s.listActions,
 		"GET /servers": s.listServers, "POST /servers": s.createServer, "DELETE /servers/{id}": s.deleteServer,
 		"POST /servers/{id}/actions/reset": s.resetServer, "POST /servers/{id}/actions/poweron": s.powerOn,
+		"GET /servers/{id}": s.getServer, "POST /servers/{id}/actions/shutdown": s.shutDown,
 		"GET /volumes": s.listVolumes, "GET /volumes/{id}": s.getVolume, "POST /volumes": s.createVolume, "DELETE /volumes/{id}": s.deleteVolume,
 		"POST /volumes/{id}/actions/attach": s.attachVolume, "POST /volumes/{id}/actions/resize": s.resizeVolume,
 		"POST /servers/{id}/actions/create_image": s.createImage, "GET /images/{id}": s.getImage, "DELETE /images/{id}": s.deleteImage,

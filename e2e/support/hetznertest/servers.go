@@ -190,6 +190,9 @@ func (s *Server) deleteServer(r *http.Request) (any, *refusal) {
 	if server.Protection.Delete {
 		return nil, refuse(http.StatusLocked, hcloud.ErrorCodeProtected, "server deletion is protected")
 	}
+	if server.Status == "running" {
+		s.PowerCuts++
+	}
 	server.Status = "deleting"
 	return schema.ServerDeleteResponse{Action: s.begin("delete_server", server.ID, 1, func(*schema.Action) { s.remove(server) })}, nil
 }
@@ -217,6 +220,28 @@ func (s *Server) resetServer(r *http.Request) (any, *refusal) {
 	}
 	s.Resets[server.ID]++
 	return schema.ServerActionResetResponse{Action: s.begin("reset_server", server.ID, 1, nothing)}, nil
+}
+
+func (s *Server) getServer(r *http.Request) (any, *refusal) {
+	server, refused := byID(r, s.Servers)
+	if refused != nil {
+		return nil, refused
+	}
+	return schema.ServerGetResponse{Server: *server}, nil
+}
+
+// shutDown's action ends when the guest has been asked, well before it is off.
+func (s *Server) shutDown(r *http.Request) (any, *refusal) {
+	server, refused := s.idle(r)
+	if refused != nil {
+		return nil, refused
+	}
+	s.begin("guest", 0, 4, func(*schema.Action) {
+		if server.Status == "running" {
+			server.Status = "off"
+		}
+	})
+	return schema.ServerActionShutdownResponse{Action: s.begin("shutdown_server", server.ID, 1, nothing)}, nil
 }
 
 func (s *Server) powerOn(r *http.Request) (any, *refusal) {

@@ -67,15 +67,17 @@ func (p *Provider) await(ctx context.Context, s started) error {
 	}
 	defer p.actions.watch(all)()
 	for _, a := range all {
-		for a = p.actions.latest(a.ID); a.Status == running; a = p.actions.latest(a.ID) {
-			if err := provider.Sleep(ctx, pollEvery); err != nil {
-				return unknown("waiting for %s: %w", a.Command, err)
+		due := false // The first look needs no call.
+		err := provider.Await(ctx, pollEvery, pollEvery, func() (done bool, err error) {
+			if due {
+				err = p.poll(ctx)
 			}
-			if err := p.poll(ctx); err != nil {
-				return provider.Uncertain(err)
-			}
-		}
+			a, due = p.actions.latest(a.ID), true
+			return a.Status != running, err
+		})
 		switch {
+		case err != nil:
+			return provider.Uncertain(err)
 		case a.Error != nil:
 			return p.classify(a.Command, hcloud.Error{Code: hcloud.ErrorCode(a.Error.Code), Message: a.Error.Message})
 		case a.Status != string(hcloud.ActionStatusSuccess):

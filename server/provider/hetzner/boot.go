@@ -77,7 +77,7 @@ func firstBoot(r *provisionrv1.LaunchRequest, inherited []keptVolume) string {
 		fmt.Fprintf(&b, resolver, strings.Join(servers, " "))
 	}
 	for _, v := range inherited {
-		fmt.Fprintf(&b, "echo %d %d >>%s\n", v.number, v.ID, cloudinit.VolumesPath)
+		fmt.Fprintf(&b, "echo %d %d >>%s\n", v.Number, v.Raw.ID, cloudinit.VolumesPath)
 	}
 	return b.String()
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
@@ -13,9 +14,11 @@ import (
 	"time"
 
 	"github.com/hetznercloud/hcloud-go/v2/hcloud"
+	"github.com/hetznercloud/hcloud-go/v2/hcloud/schema"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -39,17 +42,22 @@ type Config struct {
 	HTTP http.RoundTripper
 	// Getenv reads the token's variable. Default: os.Getenv.
 	Getenv func(string) string
+	// Logger defaults to slog.Default.
+	Logger *slog.Logger
 }
 
 // Provider is a network zone of a project. All methods may be called concurrently.
 type Provider struct {
+	driver.Instances[schema.Server]
+	provider.DiskKeeper
+
 	config          Config
 	cluster, region string
 	client          *hcloud.Client
 	budget          *budget
 
 	actions   actions
-	leftovers leftovers
+	leftovers driver.Sweep
 	cache     provider.Cache
 	// firewallEdits counts the calls that ensure or delete a firewall. Each outdates the cached ones, so that no offer lacks its pool's.
 	firewallEdits atomic.Uint64
@@ -67,7 +75,8 @@ var (
 // Kind creates the providers of the kind hetzner.
 func Kind() provider.Kind {
 	return provider.Kind{Name: "hetzner", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
-		return New(Config{ClusterID: env.ClusterID, Spec: p.GetSpec().GetHetzner(), CallsPerSecond: p.GetSpec().GetCallsPerSecond()})
+		spec := p.GetSpec()
+		return New(Config{ClusterID: env.ClusterID, Spec: spec.GetHetzner(), CallsPerSecond: spec.GetCallsPerSecond(), Logger: env.Logger})
 	}}
 }
 
@@ -88,6 +97,7 @@ func New(c Config) (*Provider, error) {
 		c.HTTP = transport
 	}
 	p := &Provider{config: c, cluster: c.ClusterID, region: region, budget: newBudget(c.CallsPerSecond)}
+	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(serverAPI{p})), driver.Disks(driver.Opened(volumeAPI{p}))
 	p.client = hcloud.NewClient(
 		hcloud.WithEndpoint(cmp.Or(c.Spec.GetApi().GetUrl(), hcloud.Endpoint)),
 		hcloud.WithHTTPClient(&http.Client{Transport: provider.Limited{Base: c.HTTP, Limiter: p.budget.limiter, Class: p.budget.class}}),

@@ -204,7 +204,7 @@ func TestLongestScriptFits(t *testing.T) {
 	r := &provisionrv1.LaunchRequest{
 		Choice: &provisionrv1.Choice{Extra: labels{extraGateway: "192.168.100.101"}}, DnsServers: slices.Repeat([]string{"192.168.100.102"}, 99),
 	}
-	volumes := slices.Repeat([]keptVolume{{Volume: schema.Volume{ID: 1 << 62}, number: maxVolumes}}, maxVolumes)
+	volumes := slices.Repeat([]keptVolume{{Raw: schema.Volume{ID: 1 << 62}, Number: maxVolumes}}, maxVolumes)
 	if size := len(withScript(make([]byte, userDataLimit), firstBoot(r, volumes))); size > 32<<10 {
 		t.Errorf("user-data of %d bytes", size)
 	}
@@ -361,6 +361,7 @@ func TestFakeSpeaksToTheSDK(t *testing.T) {
 	}}))
 	acted(client.Volume.Resize(ctx, volume.Volume, 11))
 	acted(client.Server.Reset(ctx, made.Server))
+	acted(client.Server.Shutdown(ctx, made.Server))
 	acted(client.Server.Poweron(ctx, made.Server))
 	acted(client.Server.DeleteWithResult(ctx, made.Server))
 	must(client.Volume.Delete(ctx, volume.Volume))(t)

@@ -61,7 +61,7 @@ func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*prov
 	case len(made) > 0:
 		return nil, unfinished
 	}
-	server, err := p.serverOf(ctx, request.MachineID, request.ProviderID)
+	server, err := p.InstanceOf(ctx, request.MachineID, request.ProviderID)
 	if unlessAbsent(err) != nil {
 		return nil, err
 	}

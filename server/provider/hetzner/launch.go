@@ -112,7 +112,7 @@ func (p *Provider) createRequest(l provider.LaunchRequest, inherited []keptVolum
 		request.PlacementGroup = id(group)
 	}
 	for _, v := range inherited {
-		request.Volumes, request.Automount = append(request.Volumes, v.ID), new(false)
+		request.Volumes, request.Automount = append(request.Volumes, v.Raw.ID), new(false)
 	}
 	return request, malformed
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hetznercloud/hcloud-go/v2/hcloud/schema"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // linger is the least age at which a server is deleted. Servers are billed by the started hour, so it costs nothing.
@@ -32,12 +33,8 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 		}
 		for _, s := range servers {
 			all = append(all, instanceOf(s))
-			delete(left, s.Labels[provider.TagMachine])
 		}
-		for machine, volume := range left {
-			all = append(all, provider.Instance{MachineID: machine, ProviderID: "volume-" + idText(volume), State: provider.Stopped})
-		}
-		return all, nil
+		return driver.WithLeftovers(all, left), nil
 	})
 }
 
@@ -47,22 +44,7 @@ func (p *Provider) servers(ctx context.Context, with labels) ([]schema.Server, e
 
 // serversOf returns a machine's server, and the copies that somebody may have made of it.
 func (p *Provider) serversOf(ctx context.Context, machineID string) ([]schema.Server, error) {
-	if machineID == "" {
-		return nil, invalid("the call names no machine")
-	}
 	return p.servers(ctx, labels{provider.TagMachine: machineID})
-}
-
-// serverOf returns the machine's server with the provider id, or else its first. It returns NotFound if there is none.
-func (p *Provider) serverOf(ctx context.Context, machineID, providerID string) (schema.Server, error) {
-	servers, err := p.serversOf(ctx, machineID)
-	if err != nil {
-		return schema.Server{}, err
-	}
-	if len(servers) == 0 {
-		return schema.Server{}, provider.Errorf(provider.NotFound, "hetzner: machine %s has no server", machineID)
-	}
-	return servers[max(0, slices.IndexFunc(servers, func(s schema.Server) bool { return idText(s.ID) == providerID }))], nil
 }
 
 func instanceOf(s schema.Server) provider.Instance {
@@ -83,24 +65,21 @@ func instanceOf(s schema.Server) provider.Instance {
 	return i
 }
 
-// Terminate implements provider.Provider.
-func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
+// serverAPI implements driver.InstanceAPI.
+type serverAPI struct{ *Provider }
+
+func (p serverAPI) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[schema.Server], err error) {
 	servers, err := p.serversOf(ctx, machineID)
-	if err != nil {
-		return err
-	}
 	for _, s := range servers {
-		if err := p.deleteServer(ctx, s); err != nil {
-			return err
-		}
+		all = append(all, driver.Instance[schema.Server]{ID: idText(s.ID), Ending: s.Status == string(hcloud.ServerStatusDeleting), Raw: s})
 	}
-	return p.deleteVolumesOf(ctx, machineID)
+	return all, err
 }
 
-// deleteServer deletes a server. If it has volumes, it waits until they are detached.
-func (p *Provider) deleteServer(ctx context.Context, s schema.Server) error {
-	if s.Status == string(hcloud.ServerStatusDeleting) {
-		return nil
+// DeleteInstance waits until the server's volumes are detached.
+func (p serverAPI) DeleteInstance(ctx context.Context, s schema.Server, _ bool) error {
+	if err := p.shutDown(ctx, s); err != nil {
+		return err
 	}
 	if err := provider.Sleep(ctx, min(linger, time.Until(s.Created.Add(linger)))); err != nil {
 		return unknown("waiting to delete server %s: %w", s.Name, err)
@@ -112,39 +91,41 @@ func (p *Provider) deleteServer(ctx context.Context, s schema.Server) error {
 	return provider.Uncertain(p.await(ctx, deletion))
 }
 
-// Prune implements provider.Provider.
-func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
-	servers, err := p.serversOf(ctx, machineID)
-	if err != nil {
+// shutDown lets a server finish writing if any of its volumes outlives it.
+func (p serverAPI) shutDown(ctx context.Context, s schema.Server) error {
+	if len(s.Volumes) == 0 || s.Status == string(hcloud.ServerStatusOff) {
+		return nil
+	}
+	machine := s.Labels[provider.TagMachine]
+	own, err := p.volumes(ctx, labels{provider.TagMachine: machine})
+	outlives := func(id int64) bool {
+		return !slices.ContainsFunc(own, func(v schema.Volume) bool { return v.ID == id })
+	}
+	if err != nil || !slices.ContainsFunc(s.Volumes, outlives) {
 		return err
 	}
-	others := slices.DeleteFunc(slices.Clone(servers), func(s schema.Server) bool { return idText(s.ID) == keep })
-	if len(others) == len(servers) {
-		return provider.Errorf(provider.NotFound, "hetzner: machine %s has no server %s to keep", machineID, keep)
-	}
-	for _, s := range others {
-		if err := p.deleteServer(ctx, s); err != nil {
+	return driver.Guest{
+		Machine: machine, Poll: pollEvery, Log: p.config.Logger,
+		// The action tells only that the button was pressed (the reference, "Shutdown a Server").
+		Ask: func() error {
+			_, err := p.call(ctx, http.MethodPost, pathOf("servers", s.ID)+"/actions/shutdown", nil, nil)
 			return err
-		}
-	}
-	return nil
+		},
+		Off: func() (bool, error) {
+			var now schema.ServerGetResponse
+			_, err := p.call(ctx, http.MethodGet, pathOf("servers", s.ID), nil, &now)
+			return now.Server.Status == string(hcloud.ServerStatusOff) || provider.KindOf(err) == provider.NotFound, unlessAbsent(err)
+		},
+	}.ShutDown(ctx)
 }
 
-// Restart implements provider.Provider. It cuts the power.
-func (p *Provider) Restart(ctx context.Context, machineID, providerID string) error {
-	s, err := p.serverOf(ctx, machineID, providerID)
-	if err != nil {
-		return err
-	}
+// RestartInstance cuts the power.
+func (p serverAPI) RestartInstance(ctx context.Context, s schema.Server) error {
 	return p.act(ctx, pathOf("servers", s.ID)+"/actions/reset", nil)
 }
 
-// Console implements provider.Provider. Hetzner keeps no text of a console, so it says where to look instead.
-func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	s, err := p.serverOf(ctx, machineID, providerID)
-	if err != nil {
-		return "", err
-	}
+// ReadConsole says where to look, because Hetzner keeps no text of a console.
+func (serverAPI) ReadConsole(_ context.Context, s schema.Server) (string, error) {
 	return fmt.Sprintf("Hetzner has only a graphical console: open that of server %s, which is %s, in the Hetzner Console\n",
 		s.Name, s.Status), nil
 }

@@ -7,13 +7,13 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/hetznercloud/hcloud-go/v2/hcloud/schema"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -24,87 +24,52 @@ const (
 	sweepEvery = 5 * time.Minute
 )
 
-// keptVolume is a volume of a slot.
-type keptVolume struct {
-	schema.Volume
-	// number is its position in hardware.disks, or 0.
-	number, set uint32
-}
+type keptVolume = driver.Disk[schema.Volume]
+
+// volumeAPI implements driver.DiskAPI.
+type volumeAPI struct{ *Provider }
 
 func (p *Provider) volumes(ctx context.Context, with labels) ([]schema.Volume, error) {
 	return owned(ctx, p, "volumes", with, func(v schema.Volume) (int64, labels) { return v.ID, v.Labels })
 }
 
-// isKept reports whether one of the cluster's volumes belongs to its slot.
-func isKept(v schema.Volume) bool {
-	return v.Labels[provider.TagDisk] != "" && v.Labels[provider.TagMachine] == ""
+func (p *Provider) diskOf(v schema.Volume) keptVolume {
+	d := keptVolume{ID: idText(v.ID), Slot: v.Labels[provider.TagSlot], GiB: uint32(v.Size), Zone: v.Location.Name, Raw: v}
+	d.Kept = p.owns(v.Labels) && v.Labels[provider.TagDisk] != "" && v.Labels[provider.TagMachine] == ""
+	d.Number, d.Set = provider.ParseDiskName(v.Labels[provider.TagDisk])
+	if v.Server != nil {
+		d.Holder = holder(*v.Server)
+	}
+	return d
 }
 
-// kept returns the kept volumes of a slot, or of all for "".
+func holder(server int64) string { return "server " + idText(server) }
+
+// kept returns the kept volumes of a slot, or of all for "", without their machines.
 func (p *Provider) kept(ctx context.Context, slot string) (all []keptVolume, err error) {
 	volumes, err := p.volumes(ctx, labels{provider.TagSlot: slot, provider.TagDisk: ""})
 	for _, v := range volumes {
-		if number, set := provider.ParseDiskName(v.Labels[provider.TagDisk]); isKept(v) {
-			all = append(all, keptVolume{v, number, set})
-		}
+		all = append(all, p.diskOf(v))
 	}
 	return all, err
 }
 
-// wanted returns the existing volumes that a request keeps. It returns Held if a server other than the given one has any.
-func (p *Provider) wanted(ctx context.Context, r *provisionrv1.LaunchRequest, server int64) ([]keptVolume, error) {
+// keptFor is kept for a launch.
+func (p *Provider) keptFor(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
 	if len(r.GetKeptDisks()) == 0 {
 		return nil, nil
 	}
-	all, err := p.kept(ctx, r.GetSlot())
-	if err != nil {
-		return nil, err
-	}
-	all = slices.DeleteFunc(all, func(v keptVolume) bool {
-		return v.set != r.GetDiskSet() || !slices.Contains(r.GetKeptDisks(), v.number)
-	})
-	slices.SortStableFunc(all, func(a, b keptVolume) int { return cmp.Compare(a.number, b.number) })
-	for i, v := range all {
-		switch {
-		case i > 0 && all[i-1].number == v.number:
-			return nil, invalid("volumes %d and %d are both disk %d of %s: delete one with `provisionr delete disk`",
-				all[i-1].ID, v.ID, v.number, r.GetSlot())
-		case v.Server != nil && *v.Server != server:
-			return nil, held(v.Volume)
-		case v.Location.Name != r.GetChoice().GetZone():
-			return nil, invalid("disk %d of %s is in %s, not in %s", v.number, r.GetSlot(), v.Location.Name, r.GetChoice().GetZone())
-		}
-	}
-	return all, nil
+	return p.kept(ctx, r.GetSlot())
 }
 
-func held(v schema.Volume) error {
-	return provider.Errorf(provider.Held, "hetzner: volume %s is attached to server %d", v.Name, *v.Server)
-}
-
-// inherit returns the volumes that a new server gets from its slot. It grows them first, so that the machine sees their new size.
+// inherit returns the volumes that a new server gets from its slot, in order.
 func (p *Provider) inherit(ctx context.Context, r *provisionrv1.LaunchRequest) ([]keptVolume, error) {
-	all, err := p.wanted(ctx, r, 0)
+	listed, err := p.keptFor(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	for _, v := range all {
-		if err := p.grow(ctx, v.Volume, volumeSize(r, v.number)); err != nil {
-			return nil, provider.InvalidIfMissing(err)
-		}
-	}
-	return all, nil
-}
-
-// grow gives a volume at least that size, whether or not it is attached.
-func (p *Provider) grow(ctx context.Context, v schema.Volume, size int) error {
-	switch {
-	case size <= v.Size:
-		return nil
-	case size > largestVolume:
-		return invalid("a volume has at most %d GiB, not %d", largestVolume, size)
-	}
-	return p.act(ctx, pathOf("volumes", v.ID)+"/actions/resize", schema.VolumeActionResizeVolumeRequest{Size: size})
+	found, err := driver.InheritDisks(ctx, volumeAPI{p}, r, listed)
+	return slices.SortedFunc(maps.Values(found), func(a, b keptVolume) int { return cmp.Compare(a.Number, b.Number) }), err
 }
 
 func volumeSize(r *provisionrv1.LaunchRequest, number uint32) int {
@@ -115,13 +80,17 @@ func volumeSize(r *provisionrv1.LaunchRequest, number uint32) int {
 // IDs: see VolumesPath in package cloudinit.
 func (p *Provider) attachVolumes(ctx context.Context, r *provisionrv1.LaunchRequest, server *schema.Server) error {
 	disks := len(r.GetHardware().GetDisks())
-	kept, err := p.wanted(ctx, r, server.ID)
+	listed, err := p.keptFor(ctx, r)
+	if err != nil {
+		return err
+	}
+	kept, err := driver.MatchDisks(r, holder(server.ID), listed)
 	if err != nil {
 		return err
 	}
 	existing := map[string]schema.Volume{}
 	for _, v := range kept {
-		existing[p.volumeName(r, v.number)] = v.Volume // Its own name may have been changed.
+		existing[p.volumeName(r, v.Number)] = v.Raw // Its own name may have been changed.
 	}
 	if disks > len(r.GetKeptDisks()) {
 		own, err := p.volumes(ctx, labels{provider.TagMachine: r.GetMachineId()})
@@ -146,7 +115,7 @@ func (p *Provider) attachVolumes(ctx context.Context, r *provisionrv1.LaunchRequ
 			err = p.act(ctx, pathOf("volumes", v.ID)+"/actions/attach",
 				schema.VolumeActionAttachVolumeRequest{Server: server.ID, Automount: new(false)})
 		case *v.Server != server.ID:
-			err = held(v)
+			err = provider.Errorf(provider.Held, "hetzner: volume %s is attached to server %d", v.Name, *v.Server)
 		}
 		if err != nil {
 			return err
@@ -155,8 +124,8 @@ func (p *Provider) attachVolumes(ctx context.Context, r *provisionrv1.LaunchRequ
 	return nil
 }
 
-// deleteVolumesOf deletes the volumes that a machine does not keep. Its server must be gone.
-func (p *Provider) deleteVolumesOf(ctx context.Context, machineID string) error {
+// DeleteLeftovers deletes the volumes that a machine does not keep. Its server must be gone.
+func (p serverAPI) DeleteLeftovers(ctx context.Context, machineID string) error {
 	own, err := p.volumes(ctx, labels{provider.TagMachine: machineID})
 	if err != nil {
 		return err
@@ -169,106 +138,57 @@ func (p *Provider) deleteVolumesOf(ctx context.Context, machineID string) error 
 			return err
 		}
 	}
-	p.leftovers.mu.Lock()
-	defer p.leftovers.mu.Unlock()
-	delete(p.leftovers.volumes, machineID)
+	p.leftovers.Forget(machineID)
 	return nil
 }
 
-// leftovers is the result of the last sweep. The zero value asks for one.
-type leftovers struct {
-	mu sync.Mutex
-	// volumes has the ID of a detached volume of each machine that has one.
-	volumes map[string]int64
-	next    time.Time
+// sweep returns the machines' detached volumes. It looks for them less often the more pages that takes.
+func (p *Provider) sweep(ctx context.Context) ([]provider.Instance, error) {
+	return p.leftovers.Leftovers(func() (left []provider.Instance, valid time.Duration, err error) {
+		volumes, err := p.volumes(ctx, labels{provider.TagMachine: ""})
+		for _, v := range volumes {
+			if v.Server == nil {
+				left = append(left, provider.Instance{MachineID: v.Labels[provider.TagMachine], ProviderID: "volume-" + idText(v.ID)})
+			}
+		}
+		return left, sweepEvery * time.Duration(1+len(volumes)/pageSize), err
+	})
 }
 
-// sweep returns a copy of the leftovers. It looks for them less often the more pages that takes.
-func (p *Provider) sweep(ctx context.Context) (map[string]int64, error) {
-	l := &p.leftovers
-	l.mu.Lock()
-	known, next := maps.Clone(l.volumes), l.next
-	l.mu.Unlock()
-	if time.Now().Before(next) {
-		return known, nil
+func (p volumeAPI) ListDisks(ctx context.Context, slot string) ([]keptVolume, error) {
+	all, err := p.kept(ctx, slot)
+	if err != nil || !slices.ContainsFunc(all, func(v keptVolume) bool { return v.Holder != "" }) {
+		return all, err
 	}
-	volumes, err := p.volumes(ctx, labels{provider.TagMachine: ""})
-	if err != nil {
-		return nil, err
+	servers, err := p.servers(ctx, labels{provider.TagSlot: slot})
+	machines := map[string]string{}
+	for _, s := range servers {
+		machines[holder(s.ID)] = s.Labels[provider.TagMachine]
 	}
-	found := map[string]int64{}
-	for _, v := range volumes {
-		if v.Server == nil {
-			found[v.Labels[provider.TagMachine]] = v.ID
-		}
+	for n, v := range all {
+		all[n].Machine = machines[v.Holder]
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.volumes, l.next = maps.Clone(found), time.Now().Add(sweepEvery*time.Duration(1+len(volumes)/pageSize))
-	return found, nil
+	return all, err
 }
 
-// KeptDisks implements provider.DiskKeeper.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	kept, err := p.kept(ctx, slot)
-	if err != nil {
-		return nil, err
-	}
-	machines := map[int64]string{}
-	if slices.ContainsFunc(kept, func(v keptVolume) bool { return v.Server != nil }) {
-		servers, err := p.servers(ctx, labels{provider.TagSlot: slot})
-		if err != nil {
-			return nil, err
-		}
-		for _, s := range servers {
-			machines[s.ID] = s.Labels[provider.TagMachine]
-		}
-	}
-	var disks []*provisionrv1.KeptDisk
-	for _, v := range kept {
-		d := &provisionrv1.KeptDisk{
-			Id: idText(v.ID), Slot: v.Labels[provider.TagSlot], Number: v.number, Set: v.set, SizeGib: uint32(v.Size), Zone: v.Location.Name,
-		}
-		if v.Server != nil {
-			d.Machine = cmp.Or(machines[*v.Server], "server "+idText(*v.Server))
-		}
-		disks = append(disks, d)
-	}
-	return disks, nil
-}
-
-// readKept returns a kept volume by its ID.
-func (p *Provider) readKept(ctx context.Context, id string) (schema.Volume, error) {
-	var answer schema.VolumeGetResponse
+func (p volumeAPI) GetDisk(ctx context.Context, id string) (keptVolume, error) {
 	number, err := strconv.ParseInt(id, 10, 64)
 	if err != nil {
-		return answer.Volume, invalid("%q is not the ID of a volume", id)
+		return keptVolume{}, invalid("%q is not the ID of a volume", id)
 	}
+	var answer schema.VolumeGetResponse
 	_, err = p.call(ctx, http.MethodGet, pathOf("volumes", number), nil, &answer)
-	if err == nil && (!p.owns(answer.Volume.Labels) || !isKept(answer.Volume)) {
-		err = invalid("volume %s is not a kept disk of this cluster", id)
-	}
-	return answer.Volume, err
+	return p.diskOf(answer.Volume), err
 }
 
-// GrowKeptDisk implements provider.DiskKeeper.
-func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	v, err := p.readKept(ctx, id)
-	if err != nil {
-		return err
+func (p volumeAPI) GrowDisk(ctx context.Context, v keptVolume, gib uint32) error {
+	if gib > largestVolume {
+		return invalid("a volume has at most %d GiB, not %d", largestVolume, gib)
 	}
-	return p.grow(ctx, v, int(gib))
+	return p.act(ctx, pathOf("volumes", v.Raw.ID)+"/actions/resize", schema.VolumeActionResizeVolumeRequest{Size: int(gib)})
 }
 
-// DeleteKeptDisk implements provider.DiskKeeper.
-func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	v, err := p.readKept(ctx, id)
-	switch {
-	case err != nil:
-		return unlessAbsent(err)
-	case v.Server != nil:
-		return held(v)
-	}
-	_, err = p.call(ctx, http.MethodDelete, pathOf("volumes", v.ID), nil, nil)
-	return unlessAbsent(err)
+func (p volumeAPI) DeleteDisk(ctx context.Context, v keptVolume) error {
+	_, err := p.call(ctx, http.MethodDelete, pathOf("volumes", v.Raw.ID), nil, nil)
+	return err
 }

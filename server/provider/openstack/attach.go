@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -23,16 +24,8 @@ const (
 	diskTime = time.Minute
 )
 
-// pollUntil polls done until it returns true or fails. A timeout is an Unknown error.
-func (p *Provider) pollUntil(ctx context.Context, most time.Duration, what string, done func() (bool, error)) error {
-	deadline := time.Now().Add(most)
-	return provider.Await(ctx, p.poll, maxPoll, func() (bool, error) {
-		ok, err := done()
-		if !ok && err == nil && time.Now().After(deadline) {
-			err = provider.Errorf(provider.Unknown, "openstack: %s takes longer than %s", what, most)
-		}
-		return ok, err
-	})
+func (p *Provider) await(ctx context.Context, limit time.Duration, look func() (pending string, err error)) error {
+	return driver.Await(ctx, p.poll, maxPoll, limit, look)
 }
 
 // disksAtBoot returns how many data disks are created with the server. The first kept disk and all after it are attached later, in
@@ -48,10 +41,11 @@ func disksAtBoot(r *provisionrv1.LaunchRequest) int {
 func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provisionrv1.LaunchRequest, id string) error {
 	var server *servers.Server
 	// A volume cannot be attached during the build (API reference, "Attach a volume to an instance": 409).
-	err := p.pollUntil(ctx, buildTime, "building server "+id, func() (bool, error) {
-		var err error
-		server, err = servers.Get(ctx, s.compute, id).Extract()
-		return err == nil && server.Status != "BUILD", fail(err, "looking at server "+id)
+	err := p.await(ctx, buildTime, func() (pending string, err error) {
+		if server, err = servers.Get(ctx, s.compute, id).Extract(); err == nil && server.Status == "BUILD" {
+			return "building server " + id, nil
+		}
+		return "", fail(err, "looking at server "+id)
 	})
 	if err != nil {
 		return provider.Uncertain(err)
@@ -64,12 +58,12 @@ func (p *Provider) attachDisks(ctx, whole context.Context, s *session, r *provis
 		return provider.Uncertain(err)
 	}
 	for n := disksAtBoot(r) + 1; n <= len(r.GetHardware().GetDisks()); n++ {
-		v, err := uniqueVolume(all, p.diskMark(r, n))
-		if v == nil && err == nil {
+		v := winner(all, p.diskMark(r, n))
+		if v == nil {
 			v, err = p.makeDisk(whole, s, r, n, server)
 		}
 		if err == nil {
-			err = p.attach(ctx, s, v, int(r.GetHardware().GetDisks()[n-1].GetSizeGib()), server.ID)
+			err = connected{p, s}.attach(ctx, r, v.ID, server)
 		}
 		if err != nil {
 			return provider.Uncertain(err)
@@ -99,27 +93,34 @@ func (p *Provider) makeDisk(ctx context.Context, s *session, r *provisionrv1.Lau
 	if err != nil {
 		return nil, fail(err, doing)
 	}
-	err = p.pollUntil(ctx, diskTime, doing, func() (bool, error) {
-		v, err := volumes.Get(ctx, s.volume, made.ID).Extract()
-		return err == nil && v.Status != "creating", fail(err, doing)
+	err = p.await(ctx, diskTime, func() (string, error) {
+		if v, err := volumes.Get(ctx, s.volume, made.ID).Extract(); err != nil || v.Status == "creating" {
+			return doing, fail(err, doing)
+		}
+		return "", nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	all, err := p.marked(ctx, s, p.diskMark(r, n))
-	all = slices.DeleteFunc(all, func(v volumes.Volume) bool {
-		return v.Metadata[keyMachine] != opts.Metadata[keyMachine] || v.Status == "deleting"
-	})
-	if err != nil || len(all) == 0 {
-		return made, err
-	}
-	first := slices.MinFunc(all, func(a, b volumes.Volume) int {
-		return cmp.Or(cmp.Compare(used(b), used(a)), a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
-	})
+	first := cmp.Or(winner(all, metadata), made)
 	if first.ID != made.ID {
 		err = ignoreMissing(volumes.Delete(ctx, s.volume, made.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+made.ID)
 	}
-	return &first, err
+	return first, err
+}
+
+// winner returns the volume with an identity, or nil. If concurrent launches have made several, they all pick the same.
+func winner(all []volumes.Volume, mark map[string]string) *volumes.Volume {
+	all = slices.DeleteFunc(slices.Clone(all), func(v volumes.Volume) bool {
+		return v.Metadata[keyDisk] != mark[keyDisk] || v.Metadata[keyMachine] != mark[keyMachine] || v.Status == "deleting"
+	})
+	if len(all) == 0 {
+		return nil
+	}
+	return new(slices.MinFunc(all, func(a, b volumes.Volume) int {
+		return cmp.Or(cmp.Compare(used(b), used(a)), a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
+	}))
 }
 
 // used returns 1 for a volume that is attached or being attached, otherwise 0.
@@ -132,32 +133,29 @@ func used(v volumes.Volume) int {
 
 // attach grows a volume if needed, attaches it and waits for the result. The states are those of Cinder's API reference, "Volumes";
 // Nova reserves the volume before it answers, so the attach is not requested twice.
-func (p *Provider) attach(ctx context.Context, s *session, v *volumes.Volume, gib int, serverID string) error {
-	return p.pollUntil(ctx, diskTime, "attaching volume "+v.ID, func() (bool, error) {
-		now, err := volumes.Get(ctx, s.volume, v.ID).Extract()
+func (p connected) attach(ctx context.Context, r *provisionrv1.LaunchRequest, id string, server *servers.Server) error {
+	doing := "attaching volume " + id
+	return p.await(ctx, diskTime, func() (string, error) {
+		v, err := volumes.Get(ctx, p.s.volume, id).Extract()
 		if err != nil {
-			return false, fail(err, "looking at volume "+v.ID)
+			return "", fail(err, doing)
 		}
-		has := slices.ContainsFunc(now.Attachments, func(a volumes.Attachment) bool { return a.ServerID == serverID })
-		switch {
-		case has:
-			return now.Status == "in-use", nil
-		case len(now.Attachments) > 0:
-			by, err := p.holder(ctx, s, now, nil)
-			if by != nil {
-				err = held(now, by)
+		switch d, err := p.diskOf(ctx, v, []servers.Server{*server}); {
+		case err != nil, d.Holder == server.ID && v.Status == "in-use":
+			return "", err
+		case d.Holder == server.ID:
+		case len(v.Attachments) > 0:
+			return doing, d.CheckFree() // nil while the volume detaches from a deleted server
+		case v.Status == "available":
+			if err := driver.FitDisk(ctx, p, r, d); err != nil {
+				return "", err
 			}
-			return false, err // nil while the volume detaches from a deleted server
-		case now.Status == "available" && now.Size < gib:
-			err = volumes.ExtendSize(ctx, s.volume, v.ID, volumes.ExtendSizeOpts{NewSize: gib}).ExtractErr()
-			return false, fail(err, "growing volume "+v.ID)
-		case now.Status == "available":
-			_, err = volumeattach.Create(ctx, s.compute, serverID, volumeattach.CreateOpts{VolumeID: v.ID}).Extract()
-			return false, fail(err, "attaching volume "+v.ID)
-		case strings.HasPrefix(now.Status, "error"):
-			return false, provider.Errorf(provider.Unknown, "openstack: disk %s of %s (volume %s) has the status %s: ask the cloud's operator to repair it, "+
-				"or delete it if nothing on it is needed", now.Metadata[keyDisk], now.Metadata[keySlot], v.ID, now.Status)
+			_, err = volumeattach.Create(ctx, p.s.compute, server.ID, volumeattach.CreateOpts{VolumeID: id}).Extract()
+			return doing, fail(err, doing)
+		case strings.HasPrefix(v.Status, "error"):
+			return "", provider.Errorf(provider.Unknown, "openstack: disk %d of %s (volume %s) has the status %s: "+
+				"ask the cloud's operator to repair it, or delete it if nothing on it is needed", d.Number, d.Slot, id, v.Status)
 		}
-		return false, nil
+		return doing, nil
 	})
 }

@@ -41,6 +41,8 @@ type cloud struct {
 	images func(visibility string) any
 	// snapshots are the images that Nova has made, by ID.
 	snapshots map[string]object
+	// cuts counts the servers that were deleted while they ran.
+	cuts int
 	// lose is the method of the next call whose answer is lost.
 	lose string
 	// created is called with each volume that is made through Cinder.
@@ -156,6 +158,9 @@ func newCloud() *cloud {
 	c.on("GET "+compute+"servers/{id}", 200, c.getServer)
 	c.on("DELETE "+compute+"servers/{id}", 204, func(r *http.Request, _ object) any {
 		if s := c.servers[r.PathValue("id")]; s != nil {
+			if s.Status == "ACTIVE" {
+				c.cuts++
+			}
 			s.Task = "deleting"
 			return nil
 		}
@@ -164,6 +169,9 @@ func newCloud() *cloud {
 	c.on("POST "+compute+"servers/{id}/action", 202, func(r *http.Request, body object) any {
 		if wanted, ok := body["createImage"].(object); ok {
 			return c.createImage(c.servers[r.PathValue("id")], wanted)
+		}
+		if _, ok := body["os-stop"]; ok {
+			return c.servers[r.PathValue("id")].stop()
 		}
 		if reboot, _ := body["reboot"].(object); reboot["type"] != "HARD" {
 			return refused{status: 400, why: "There is no such action."}
@@ -196,6 +204,30 @@ func (c *cloud) restarts(machineID string) (n int) {
 		}
 	}
 	return n
+}
+
+// stop follows "Stop Server (os-stop Action)": the answer comes while the guest still runs.
+func (s *cloudServer) stop() any {
+	if s.Status != "ACTIVE" || s.Task != "" {
+		return refused{status: 409, why: "Cannot 'stop' instance while it is in this state"}
+	}
+	s.Task = "powering-off"
+	return nil
+}
+
+func (c *cloud) powerCuts() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cuts
+}
+
+func (c *cloud) twin(_ *testing.T, _ string, of *provisionrv1.KeptDisk) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	twin := *c.volumes[of.GetId()]
+	twin.ID = c.id("volume")
+	c.volumes[twin.ID] = &twin
+	return twin.ID
 }
 
 func zones(names ...string) object {
@@ -342,6 +374,9 @@ func (c *cloud) server(s *cloudServer) object {
 		}
 	}
 	told["os-extended-volumes:volumes_attached"] = attached
+	if s.Task == "powering-off" {
+		s.Status, s.Task = "SHUTOFF", ""
+	}
 	if s.Task != "deleting" {
 		if s.Status != "SHUTOFF" {
 			s.Status = "ACTIVE"

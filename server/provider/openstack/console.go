@@ -12,24 +12,12 @@ import (
 
 const consoleLines = 1000
 
-// Console returns the tail of the server's console log, or Nova's fault message for a failed server.
-func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
-	s, err := p.open(ctx)
-	if err != nil {
-		return "", err
-	}
-	there, err := p.find(ctx, s, machineID)
-	if err != nil {
-		return "", err
-	}
-	server, _ := there.main()
-	if server == nil {
-		return "", provider.Errorf(provider.NotFound, "openstack: machine %s has no server", machineID)
-	}
+// ReadConsole returns the tail of the server's console log, or Nova's fault message for a failed server.
+func (p connected) ReadConsole(ctx context.Context, server *servers.Server) (string, error) {
 	if why := strings.Join(strings.Fields(server.Fault.Message), " "); server.Status == "ERROR" && why != "" {
 		return "server " + server.ID + " is in error: " + why + "\n", nil
 	}
-	text, err := servers.ShowConsoleOutput(ctx, s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
+	text, err := servers.ShowConsoleOutput(ctx, p.s.compute, server.ID, servers.ShowConsoleOutputOpts{Length: consoleLines}).Extract()
 	switch code(err) {
 	case http.StatusNotFound: // the server was just deleted, or never had a console
 		return "", provider.Errorf(provider.NotFound, "openstack: server %s has no console output", server.ID)
@@ -38,8 +26,5 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 	case http.StatusNotImplemented:
 		return "", provider.Errorf(provider.Invalid, "openstack: the cloud's hypervisor keeps no console output")
 	}
-	if err != nil {
-		return "", fail(err, "reading the console of server "+server.ID)
-	}
-	return provider.ConsoleTail(text, provider.ConsoleLimit), nil
+	return text, fail(err, "reading the console of server "+server.ID)
 }

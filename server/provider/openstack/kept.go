@@ -1,7 +1,6 @@
 package openstack
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -11,10 +10,10 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/blockstorage/v3/availabilityzones"
 	"github.com/gophercloud/gophercloud/v2/openstack/blockstorage/v3/volumes"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
-	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // A kept disk is a volume whose metadata names cluster, slot and number, and no machine. Cinder stores metadata at creation and its
@@ -62,50 +61,34 @@ func (p *Provider) marked(ctx context.Context, s *session, want map[string]strin
 	}), nil
 }
 
-// kept reports whether a volume of the cluster outlives its machines.
-func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
+// keptDisk has a volume's status as Raw.
+type keptDisk = driver.Disk[string]
 
-// uniqueVolume returns the volume with this identity, or nil. Two matches are an error for an operator to resolve.
-func uniqueVolume(all []volumes.Volume, mark map[string]string) (*volumes.Volume, error) {
-	var found *volumes.Volume
-	for n := range all {
-		v := &all[n]
-		switch {
-		case slices.ContainsFunc([]string{keySlot, keyDisk, keyMachine}, func(key string) bool { return v.Metadata[key] != mark[key] }):
-		case found != nil:
-			return nil, provider.Errorf(provider.Invalid, "openstack: volumes %s and %s are both disk %s of %s: delete the one that is not wanted",
-				found.ID, v.ID, mark[keyDisk], mark[keySlot])
-		default:
-			found = v
-		}
-	}
-	return found, nil
-}
-
-// holder returns the server that a volume is attached to, or nil. Servers in known are not looked up again.
-func (p *Provider) holder(ctx context.Context, s *session, v *volumes.Volume, known []servers.Server) (*servers.Server, error) {
+// diskOf converts a volume, without its zone. A deleted server does not hold it. Servers in known are not looked up again.
+func (p connected) diskOf(ctx context.Context, v *volumes.Volume, known []servers.Server) (d keptDisk, err error) {
+	d = keptDisk{ID: v.ID, Slot: v.Metadata[keySlot], GiB: uint32(v.Size), Raw: v.Status}
+	d.Kept = v.Metadata[keyCluster] == p.cluster && kept(v)
+	d.Number, d.Set = provider.ParseDiskName(v.Metadata[keyDisk])
 	for _, a := range v.Attachments {
-		if n := slices.IndexFunc(known, func(server servers.Server) bool { return server.ID == a.ServerID }); n >= 0 {
-			return &known[n], nil
-		}
 		if a.ServerID == "" {
 			continue
 		}
-		server, err := servers.Get(ctx, s.compute, a.ServerID).Extract()
-		if err == nil {
-			return server, nil
+		var server *servers.Server
+		if n := slices.IndexFunc(known, func(server servers.Server) bool { return server.ID == a.ServerID }); n >= 0 {
+			server = &known[n]
+		} else if server, err = servers.Get(ctx, p.s.compute, a.ServerID).Extract(); missing(err) {
+			continue
+		} else if err != nil {
+			return d, fail(err, "looking at the server that has volume "+v.ID)
 		}
-		if !missing(err) {
-			return nil, fail(err, "looking at the server that has volume "+v.ID)
-		}
+		d.Holder, d.Machine = server.ID, server.Metadata[keyMachine]
+		break
 	}
-	return nil, nil
+	return d, nil
 }
 
-func held(v *volumes.Volume, by *servers.Server) error {
-	return provider.Errorf(provider.Held, "openstack: disk %s of %s (volume %s) is attached to server %s, which is machine %s",
-		v.Metadata[keyDisk], v.Metadata[keySlot], v.ID, by.ID, cmp.Or(by.Metadata[keyMachine], "unknown"))
-}
+// kept reports whether a volume of the cluster outlives its machines.
+func kept(v *volumes.Volume) bool { return v.Metadata[keyDisk] != "" && v.Metadata[keyMachine] == "" }
 
 // placeNearDisks sets the request's zone to that of the slot's kept disks. It returns Held if another machine has one of them.
 func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provider.LaunchRequest) (provider.LaunchRequest, error) {
@@ -116,39 +99,13 @@ func (p *Provider) placeNearDisks(ctx context.Context, s *session, request provi
 	if s.volume == nil {
 		return request, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder) for the disks of %s", r.GetSlot())
 	}
-	all, err := p.marked(ctx, s, map[string]string{keySlot: r.GetSlot()})
+	all, err := connected{p, s}.ListDisks(ctx, r.GetSlot())
 	if err != nil {
 		return request, provider.Uncertain(err)
 	}
-	for _, n := range r.GetKeptDisks() {
-		v, err := uniqueVolume(all, p.diskMark(r, int(n)))
-		if err != nil {
-			return request, err
-		}
-		if v == nil {
-			continue
-		}
-		by, err := p.holder(ctx, s, v, nil)
-		if err != nil {
-			return request, provider.Uncertain(err)
-		}
-		if by != nil && !p.owns(by, r.GetMachineId()) {
-			return request, held(v, by)
-		}
-		zone, err := p.zoneOf(ctx, s, v)
-		if err != nil {
-			return request, provider.Uncertain(err)
-		}
-		switch own := request.Request.GetChoice().GetZone(); {
-		case zone == "" || zone == own:
-		case own != "":
-			return request, provider.Errorf(provider.Invalid, "openstack: disk %d of %s (volume %s) is in zone %s, but the machine is planned for %s", n, r.GetSlot(), v.ID, zone, own)
-		default:
-			request.Request = proto.CloneOf(r)
-			request.Request.Choice.Zone = zone
-		}
-	}
-	return request, nil
+	request.Request = driver.NearDisks(r, all)
+	_, err = driver.MatchDisks(request.Request, "", all)
+	return request, err
 }
 
 // volumesAreZonal reports whether servers must be in their volumes' zone, which is assumed if Cinder has all of Nova's zones. Otherwise the
@@ -187,111 +144,76 @@ func (p *Provider) zoneOf(ctx context.Context, s *session, v *volumes.Volume) (s
 	return v.AvailabilityZone, nil
 }
 
-// KeptDisks implements provider.DiskKeeper.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	s, err := p.open(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (p connected) ListDisks(ctx context.Context, slot string) (all []keptDisk, err error) {
 	want := map[string]string{}
 	var known []servers.Server
 	if slot != "" {
 		want[keySlot] = slot
-	} else if known, err = p.servers(ctx, s, ""); err != nil {
+	} else if known, err = p.servers(ctx, p.s, ""); err != nil {
 		return nil, err
 	}
-	found, err := p.marked(ctx, s, want)
-	if err != nil {
-		return nil, err
-	}
-	var all []*provisionrv1.KeptDisk
-	for n := range found {
-		v := &found[n]
-		if !kept(v) {
+	found, err := p.marked(ctx, p.s, want)
+	for _, v := range found {
+		if !kept(&v) {
 			continue
 		}
-		zone, err := p.zoneOf(ctx, s, v)
+		d, err := p.diskOf(ctx, &v, known)
 		if err != nil {
 			return nil, err
 		}
-		by, err := p.holder(ctx, s, v, known)
-		if err != nil {
+		if d.Zone, err = p.zoneOf(ctx, p.s, &v); err != nil {
 			return nil, err
 		}
-		number, set := provider.ParseDiskName(v.Metadata[keyDisk])
-		disk := &provisionrv1.KeptDisk{Id: v.ID, Slot: v.Metadata[keySlot], Number: number, Set: set, SizeGib: uint32(v.Size), Zone: zone}
-		if by != nil {
-			disk.Machine = cmp.Or(by.Metadata[keyMachine], by.ID)
-		}
-		all = append(all, disk)
+		all = append(all, d)
 	}
-	return all, nil
+	return all, err
 }
 
-// readKept returns a kept disk by its id, or nil if there is no such volume.
-func (p *Provider) readKept(ctx context.Context, s *session, id string) (*volumes.Volume, error) {
-	if s.volume == nil {
-		return nil, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder)")
+func (p connected) GetDisk(ctx context.Context, id string) (keptDisk, error) {
+	if p.s.volume == nil {
+		return keptDisk{}, provider.Errorf(provider.Invalid, "openstack: the cloud's catalogue has no block storage (cinder)")
 	}
-	v, err := volumes.Get(ctx, s.volume, id).Extract()
-	switch {
-	case err != nil:
-		return nil, ignoreMissing(err, "looking at volume "+id)
-	case v.Metadata[keyCluster] != p.cluster || !kept(v):
-		return nil, provider.Errorf(provider.Invalid, "openstack: volume %s is not a kept disk of this cluster", id)
+	v, err := volumes.Get(ctx, p.s.volume, id).Extract()
+	if err != nil {
+		return keptDisk{}, fail(err, "looking at volume "+id)
 	}
-	return v, nil
+	return p.diskOf(ctx, v, nil)
 }
 
 // extendsInUse is the microversion from which Cinder extends an attached volume (API reference, "Extend a volume size").
 const extendsInUse = "3.42"
 
-// GrowKeptDisk implements provider.DiskKeeper. Nova tells the machine some time afterwards.
-func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	s, err := p.open(ctx)
-	if err != nil {
-		return err
-	}
-	asked, doing := false, "growing volume "+id
-	return p.pollUntil(ctx, diskTime, doing, func() (bool, error) {
-		v, err := p.readKept(ctx, s, id)
-		switch {
-		case v == nil:
-			return false, cmp.Or[error](err, provider.Errorf(provider.NotFound, "openstack: there is no volume %s", id))
-		case v.Status == "extending":
-			return false, nil
+// GrowDisk first waits for any extension under way. Nova tells the machine some time afterwards.
+func (p connected) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
+	asked, doing := false, "growing volume "+d.ID
+	return p.await(ctx, diskTime, func() (string, error) {
+		switch v, err := volumes.Get(ctx, p.s.volume, d.ID).Extract(); {
+		case err != nil || v.Status == "extending":
+			return doing, fail(err, doing)
 		case strings.HasPrefix(v.Status, "error"):
-			return false, provider.Errorf(provider.Held, "openstack: volume %s has the status %s: ask the cloud's operator to reset it", id, v.Status)
+			return "", provider.Errorf(provider.Held,
+				"openstack: volume %s has the status %s: ask the cloud's operator to reset it", d.ID, v.Status)
 		case v.Size >= int(gib):
-			return true, nil
+			return "", nil
 		case asked:
-			return false, provider.Errorf(provider.Invalid, "openstack: Cinder has left volume %s at %d GiB: see `openstack volume message list`", id, v.Size)
+			return "", provider.Errorf(provider.Invalid,
+				"openstack: Cinder has left volume %s at %d GiB: see `openstack volume message list`", d.ID, v.Size)
 		}
 		asked = true
-		cinder := *s.volume
-		cinder.Microversion = extendsInUse
-		return false, fail(volumes.ExtendSize(ctx, &cinder, id, volumes.ExtendSizeOpts{NewSize: int(gib)}).ExtractErr(), doing)
+		cinder := *p.s.volume
+		if d.Holder != "" {
+			cinder.Microversion = extendsInUse
+		}
+		return doing, fail(volumes.ExtendSize(ctx, &cinder, d.ID, volumes.ExtendSizeOpts{NewSize: int(gib)}).ExtractErr(), doing)
 	})
 }
 
-// DeleteKeptDisk implements provider.DiskKeeper.
-func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	s, err := p.open(ctx)
-	if err != nil {
-		return err
+func (p connected) DeleteDisk(ctx context.Context, d keptDisk) error {
+	switch d.Raw {
+	case "deleting":
+		return nil
+	case "in-use", "reserved", "attaching", "detaching":
+		return provider.Errorf(provider.Held, "openstack: volume %s is %s", d.ID, d.Raw)
 	}
-	v, err := p.readKept(ctx, s, id)
-	if v == nil || v.Status == "deleting" {
-		return err
-	}
-	by, err := p.holder(ctx, s, v, nil)
-	switch {
-	case err != nil:
-		return err
-	case by != nil:
-		return held(v, by)
-	case v.Status == "in-use" || v.Status == "reserved" || v.Status == "attaching" || v.Status == "detaching":
-		return provider.Errorf(provider.Held, "openstack: volume %s is %s", id, v.Status)
-	}
-	return ignoreMissing(volumes.Delete(ctx, s.volume, id, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+id)
+	return fail(volumes.Delete(ctx, p.s.volume, d.ID, volumes.DeleteOpts{}).ExtractErr(), "deleting volume "+d.ID)
 }

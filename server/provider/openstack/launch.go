@@ -15,6 +15,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -45,13 +46,15 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 		return provider.Instance{}, provider.Uncertain(err)
 	}
 	defer unlock()
-	deadline := time.Now().Add(busyTimeout)
-	for wait := minPoll; ; wait = min(2*wait, maxPoll) {
-		i, err := p.attempt(ctx, s, request)
-		if !errors.Is(err, errBusy) || time.Now().After(deadline) || provider.Sleep(ctx, wait) != nil {
-			return i, err
+	var i provider.Instance
+	// The last attempt's error says when to try again, which a timeout does not.
+	_ = driver.Await(ctx, minPoll, maxPoll, busyTimeout, func() (string, error) {
+		if i, err = p.attempt(ctx, s, request); errors.Is(err, errBusy) {
+			return "busy", nil
 		}
-	}
+		return "", nil
+	})
+	return i, err
 }
 
 // attempt adopts the machine's server or creates it. The error is errBusy while another launch may create it.
@@ -210,21 +213,20 @@ func (p *Provider) serverBody(request provider.LaunchRequest, portID string, s *
 
 // awaitScheduling waits until Nova has scheduled a new server or failed to. A failed server that never ran is deleted.
 func (p *Provider) awaitScheduling(ctx, whole context.Context, s *session, machineID string, server *servers.Server, port *ports.Port) (provider.Instance, error) {
-	deadline := time.Now().Add(scheduleTimeout)
-	for wait := p.poll; scheduling(server) && time.Now().Before(deadline); wait = min(2*wait, maxPoll) {
-		if provider.Sleep(ctx, wait) != nil {
-			break
-		}
+	// Other errors do not matter: the server exists, and List will show its state.
+	err := p.await(ctx, scheduleTimeout, func() (string, error) {
 		fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
-		if missing(err) {
-			return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
-		}
 		if err != nil {
-			break // the server exists; List will show its state
+			return "", err
 		}
-		server = fresh
-	}
+		if server = fresh; scheduling(server) {
+			return "scheduling", nil
+		}
+		return "", nil
+	})
 	switch {
+	case missing(err):
+		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s was deleted while it was launched", server.ID)
 	case server.TaskState == "deleting":
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "openstack: server %s of the machine was terminated", server.ID)
 	case server.Status == "ERROR" && server.LaunchedAt.IsZero():
@@ -249,7 +251,7 @@ func (p *Provider) removeFailed(ctx context.Context, s *session, machineID strin
 	if why == "" {
 		why = "no reason given"
 	}
-	if err := p.remove(ctx, s, machineID, true); err != nil {
+	if err := p.remove(ctx, s, machineID); err != nil {
 		return provider.Errorf(provider.Unknown, "openstack: server %s could not be started (%s) or removed: %w", server.ID, why, err)
 	}
 	if strings.Contains(why, "Quota") {

@@ -8,6 +8,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // List yields the cluster's servers, and as stopped the machines of which only ports, floating IPs or volumes are left.
@@ -38,22 +39,14 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 			byServer[id] = &claims[n]
 		}
 	}
-	var all []provider.Instance
-	known := make(map[string]bool, len(made)) // by machine
+	var all, left []provider.Instance
 	listed := make(map[string]bool, len(made))
 	add := func(server *servers.Server) {
-		machine := server.Metadata[keyMachine]
-		known[machine], listed[server.ID] = true, true
-		all = append(all, instance(machine, server, byServer[server.ID]))
+		listed[server.ID] = true
+		all = append(all, instance(server.Metadata[keyMachine], server, byServer[server.ID]))
 	}
 	for n := range made {
 		add(&made[n])
-	}
-	leftover := func(machine, id string, port *ports.Port) {
-		if !known[machine] {
-			known[machine] = true
-			all = append(all, instance(machine, &servers.Server{ID: id, Status: "SHUTOFF"}, port))
-		}
 	}
 	for n := range claims {
 		port := &claims[n]
@@ -66,10 +59,8 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 				add(server)
 			}
 		}
-	}
-	for n := range claims {
-		machine, _ := p.machineOfPort(&claims[n])
-		leftover(machine, "port/"+claims[n].ID, &claims[n])
+		machine, _ := p.machineOfPort(port)
+		left = append(left, instance(machine, &servers.Server{ID: "port/" + port.ID}, port))
 	}
 	floating, err := p.floating(ctx, s, "")
 	if err != nil {
@@ -77,14 +68,14 @@ func (p *Provider) list(ctx context.Context) ([]provider.Instance, error) {
 	}
 	for _, ip := range floating {
 		machine, _ := p.machineOf(ip.Description)
-		leftover(machine, "floatingip/"+ip.ID, nil)
+		left = append(left, provider.Instance{MachineID: machine, ProviderID: "floatingip/" + ip.ID})
 	}
 	disks, err := p.volumes(ctx, s, "")
 	if err != nil {
 		return nil, err
 	}
 	for _, volume := range disks {
-		leftover(volume.Metadata[keyMachine], "volume/"+volume.ID, nil)
+		left = append(left, provider.Instance{MachineID: volume.Metadata[keyMachine], ProviderID: "volume/" + volume.ID})
 	}
-	return all, nil
+	return driver.WithLeftovers(all, left), nil
 }

@@ -2,13 +2,17 @@ package openstack
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"net/http"
 	"os"
 	"time"
 
+	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -41,6 +45,9 @@ type Config struct {
 // Provider launches the machines of one cluster as servers of one project of an OpenStack cloud. It is safe for concurrent
 // use.
 type Provider struct {
+	driver.Instances[*servers.Server]
+	provider.DiskKeeper
+
 	cluster string
 	spec    *provisionrv1.OpenstackProvider
 	http    *http.Client
@@ -87,10 +94,23 @@ func New(config Config) (*Provider, error) {
 		spec = &provisionrv1.OpenstackProvider{}
 	}
 	rate := cmp.Or(config.CallsPerSecond, defaultCallsPerSecond)
-	return &Provider{
+	p := &Provider{
 		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: minPoll,
 		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
-	}, nil
+	}
+	p.Instances, p.DiskKeeper = driver.NewInstances(p.connected), driver.Disks(p.connected)
+	return p, nil
+}
+
+// connected implements driver.InstanceAPI and driver.DiskAPI.
+type connected struct {
+	*Provider
+	s *session
+}
+
+func (p *Provider) connected(ctx context.Context) (connected, error) {
+	s, err := p.open(ctx)
+	return connected{p, s}, err
 }
 
 // Capabilities are constant.

@@ -64,14 +64,8 @@ func (p *Provider) volumes(ctx context.Context, s *session, machineID string) ([
 
 // markVolumes records the owner of the volumes that Nova created with a server, which have no metadata. It must run before the
 // server is deleted, or kept volumes and those that Cinder fails to delete could no longer be identified.
-func (p *Provider) markVolumes(ctx context.Context, s *session, machineID string, server *servers.Server, main bool) error {
-	if s.volume == nil || len(server.AttachedVolumes) == 0 {
-		return nil
-	}
-	ends, err := p.deleteOnTermination(ctx, s, server.ID)
-	if err != nil {
-		return err
-	}
+func (p *Provider) markVolumes(ctx context.Context, s *session, server *servers.Server, ends map[string]bool, duplicate bool) error {
+	machineID := server.Metadata[keyMachine]
 	var there []*volumes.Volume
 	for _, attached := range server.AttachedVolumes {
 		volume, err := volumes.Get(ctx, s.volume, attached.ID).Extract()
@@ -97,7 +91,7 @@ func (p *Provider) markVolumes(ctx context.Context, s *session, machineID string
 		if end {
 			metadata[keyMachine] = machineID
 		} else {
-			if !main || server.LaunchedAt.IsZero() {
+			if duplicate || server.LaunchedAt.IsZero() {
 				number = 0 // the slot does not need its data
 			}
 			metadata[keyPool], metadata[keySlot], metadata[keyDisk] = server.Metadata[keyPool], server.Metadata[keySlot], strconv.Itoa(number)

@@ -1,0 +1,160 @@
+package openstack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
+	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
+
+	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
+)
+
+// goneTime is how long to wait for the deletion of a server that never ran, and so needs no shutdown.
+const goneTime = 10 * time.Second
+
+// Terminate deletes the machine's servers, then its floating IPs and ports, then its volumes. Servers stay listed until Nova has
+// finished, but deleting the port disconnects the machine at once.
+func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) error {
+	unlock, err := p.locks.Lock(ctx, machineID)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return p.Instances.Terminate(ctx, machineID, providerID)
+}
+
+// lockMachine waits for any launch of the machine, takes its lock and returns the session.
+func (p *Provider) lockMachine(ctx context.Context, machineID string) (s *session, unlock func(), err error) {
+	if unlock, err = p.locks.Lock(ctx, machineID); err != nil {
+		return nil, nil, err
+	}
+	if s, err = p.open(ctx); err != nil {
+		unlock()
+		return nil, nil, err
+	}
+	return s, unlock, nil
+}
+
+// join converts joined errors to one provider error with the first one's kind and all messages.
+func join(err error) error {
+	var e *provider.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	return &provider.Error{Kind: e.Kind, After: e.After, Message: err.Error(), Err: err}
+}
+
+func (p connected) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*servers.Server], err error) {
+	there, err := p.find(ctx, p.s, machineID)
+	main, _ := there.main()
+	for n, server := range there.servers {
+		all = append(all, driver.Instance[*servers.Server]{ID: server.ID, Ending: server.TaskState == "deleting", Raw: &server})
+		if server.ID == main.ID {
+			all[0], all[n] = all[n], all[0]
+		}
+	}
+	return all, err
+}
+
+func (p connected) DeleteInstance(ctx context.Context, server *servers.Server, duplicate bool) error {
+	if err := p.releaseVolumes(ctx, server, duplicate); err != nil {
+		return err
+	}
+	err := servers.Delete(ctx, p.s.compute, server.ID).ExtractErr()
+	if code(err) == http.StatusConflict { // it is being deleted or changed; the caller retries
+		return provider.Errorf(provider.Unknown, "openstack: server %s is busy: %w", server.ID, fail(err, "deleting it"))
+	}
+	return ignoreMissing(err, "deleting server "+server.ID)
+}
+
+// releaseVolumes prepares a server's volumes for its deletion. Nova gives a guest time when it stops a server, but not when it deletes one
+// (nova.conf, shutdown_timeout).
+func (p connected) releaseVolumes(ctx context.Context, server *servers.Server, duplicate bool) error {
+	if p.s.volume == nil || len(server.AttachedVolumes) == 0 {
+		return nil
+	}
+	ends, err := p.deleteOnTermination(ctx, p.s, server.ID)
+	if err == nil {
+		err = p.markVolumes(ctx, p.s, server, ends, duplicate)
+	}
+	keeps := slices.ContainsFunc(server.AttachedVolumes, func(v servers.AttachedVolume) bool { return !ends[v.ID] })
+	if err != nil || !keeps || stateOf(server) != provider.Running {
+		return err
+	}
+	doing := "stopping server " + server.ID
+	return driver.Guest{
+		Machine: server.Metadata[keyMachine], Poll: 4 * p.poll, Log: p.log,
+		Ask: func() error { return fail(servers.Stop(ctx, p.s.compute, server.ID).ExtractErr(), doing) },
+		Off: func() (bool, error) {
+			now, err := servers.Get(ctx, p.s.compute, server.ID).Extract()
+			return missing(err) || err == nil && stateOf(now) != provider.Running, ignoreMissing(err, doing)
+		},
+	}.ShutDown(ctx)
+}
+
+func (p connected) DeleteLeftovers(ctx context.Context, machineID string) error {
+	if err := p.releaseAddresses(ctx, p.s, machineID); err != nil {
+		return err
+	}
+	all, err := p.ports(ctx, p.s, machineID)
+	for _, port := range all {
+		err = cmp.Or(err, ignoreMissing(ports.Delete(ctx, p.s.network, port.ID).ExtractErr(), "deleting port "+port.ID))
+	}
+	if err != nil {
+		return err
+	}
+	return p.removeVolumes(ctx, p.s, machineID)
+}
+
+// RestartInstance is a hard reboot: a soft one depends on the guest, and on the hypervisor to give up on it.
+func (p connected) RestartInstance(ctx context.Context, server *servers.Server) error {
+	err := servers.Reboot(ctx, p.s.compute, server.ID, servers.RebootOpts{Type: servers.HardReboot}).ExtractErr()
+	return fail(err, "rebooting server "+server.ID)
+}
+
+// remove terminates a machine that failed to launch, and waits until its servers are gone. The caller holds its lock.
+func (p *Provider) remove(ctx context.Context, s *session, machineID string) error {
+	if err := p.Instances.Terminate(ctx, machineID, ""); err != nil {
+		return err
+	}
+	return p.await(ctx, goneTime, func() (string, error) {
+		if left, err := p.servers(ctx, s, machineID); err != nil || len(left) > 0 {
+			return "deleting the server of machine " + machineID, err
+		}
+		return "", p.removeVolumes(ctx, s, machineID)
+	})
+}
+
+// removePort deletes the machine's floating IPs and then the port.
+func (p *Provider) removePort(ctx context.Context, s *session, machineID string, port *ports.Port) error {
+	if err := p.releaseAddresses(ctx, s, machineID); err != nil {
+		return err
+	}
+	return ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID)
+}
+
+// Prune implements provider.Provider. It also deletes the ports of launches that lost the claim.
+func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
+	s, unlock, err := p.lockMachine(ctx, machineID)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := p.Instances.Prune(ctx, machineID, keep); err != nil {
+		return err
+	}
+	all, err := p.ports(ctx, s, machineID)
+	for _, port := range all {
+		// Among several ports, an unattached one has lost the claim.
+		if len(all) > 1 && port.DeviceID == "" {
+			err = cmp.Or(err, ignoreMissing(ports.Delete(ctx, s.network, port.ID).ExtractErr(), "deleting port "+port.ID))
+		}
+	}
+	return err
+}
