@@ -3,7 +3,10 @@ package vspheretest
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vmware/govmomi/simulator"
@@ -66,6 +69,11 @@ func (s *Server) correct(ctx *simulator.Context, call *simulator.Method) (mo.Ref
 		then(func(task *simulator.Task) { s.measure(ctx, task.Info.Result.(types.HostDatastoreBrowserSearchResults)) })
 	case *types.PowerOnVM_Task:
 		then(func(*simulator.Task) { s.boot(vm) })
+	case *types.Destroy_Task:
+		file := s.serialFile(vm)
+		if _, err := os.Stat(file); err == nil {
+			then(func(*simulator.Task) { touch(file) })
+		}
 	case *types.ResetVM_Task:
 		then(func(*simulator.Task) { s.note(vm.Self, func(m *Machine) { m.Resets++ }) })
 	}
@@ -119,6 +127,9 @@ func (s *Server) descriptor(ctx *simulator.Context, file string) (*vmdk.Descript
 // boot has a guest report a bridge of its own, then a link-local address and a lease in 10.88.0.0/16 on its card.
 func (s *Server) boot(vm *simulator.VirtualMachine) {
 	s.note(vm.Self, func(m *Machine) { m.Booted = true })
+	if file := s.serialFile(vm); file != "" {
+		touch(file)
+	}
 	s.serial++
 	lease := fmt.Sprintf("10.88.%d.%d", 1+s.serial/250, 1+s.serial%250)
 	s.timers = append(s.timers, timer{time.Now().Add(s.BootTime), func() {
@@ -126,6 +137,26 @@ func (s *Server) boot(vm *simulator.VirtualMachine) {
 			{DeviceConfigId: -1, IpAddress: []string{"172.17.0.1"}}, {DeviceConfigId: 4000, IpAddress: []string{"fe80::1", lease}},
 		}
 	}})
+}
+
+// serialFile returns the local path of the file that a virtual machine's serial port writes to, or "".
+func (s *Server) serialFile(vm *simulator.VirtualMachine) string {
+	if vm == nil {
+		return ""
+	}
+	for _, device := range vm.Config.Hardware.Device {
+		if backing, ok := device.GetVirtualDevice().Backing.(*types.VirtualSerialPortFileBackingInfo); ok {
+			_, name, _ := strings.Cut(backing.FileName, "] ")
+			return filepath.Join(s.objects.Any("Datastore").(*simulator.Datastore).Summary.Url, name)
+		}
+	}
+	return ""
+}
+
+func touch(file string) {
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
+		panic(err)
+	}
 }
 
 // authorization grants all privileges but some.

@@ -9,6 +9,7 @@
 //   - A reconfiguration fails if its changeVersion is not the current one.
 //   - A disk's file has the size that the disk was grown to, and a search reports it.
 //   - A guest reports an address some time after it is powered on.
+//   - A serial port's file appears at the first boot, and outlives its virtual machine.
 //   - Files need a session, privileges can be missing, and the port group of uplinks says that it is one.
 //
 // Faults come from the simulator's own injection: see [Server.Inject].

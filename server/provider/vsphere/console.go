@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/vmware/govmomi/vim25/methods"
 	"github.com/vmware/govmomi/vim25/soap"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -35,13 +36,37 @@ func consoleChanges(m *machine) (changes []change) {
 	return append(changes, added(port))
 }
 
-// Console implements provider.Provider. It downloads the end of the serial port's file from the datastore.
-func (p *Provider) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	s, m, err := p.one(ctx, machineID, providerID)
+// deleteConsole deletes the serial port's file. Destroying a virtual machine leaves the files that are not in its layout, and with them its
+// directory (vmware/govmomi#332). A refusal is no reason to keep the machine.
+func (p *Provider) deleteConsole(ctx context.Context, m *machine) error {
+	s, err := p.site(ctx)
+	if err != nil {
+		return err
+	}
+	file := m.home() + "/" + consoleFile
+	_, err = run(ctx, p, "delete "+file, methods.DeleteDatastoreFile_Task, &types.DeleteDatastoreFile_Task{
+		This: *s.services.FileManager, Name: file, Datacenter: &s.datacenter.ref,
+	})
+	if faultOf(err) == nil {
+		return err
+	}
+	if !is[*types.FileNotFound](err) {
+		p.log.WarnContext(ctx, "the console's file stays on the datastore", "machine", m.id, "error", err)
+	}
+	return nil
+}
+
+// ReadConsole downloads the end of the serial port's file from the datastore.
+func (p vmAPI) ReadConsole(ctx context.Context, m *machine) (string, error) {
+	s, err := p.site(ctx)
 	if err != nil {
 		return "", err
 	}
-	ports := ofType[*types.VirtualSerialPort](devicesOf(m.object))
+	hardware, err := p.read(ctx, "read the devices of "+m.name(), m.ref, "name", devicesPath)
+	if err != nil {
+		return "", err
+	}
+	ports := ofType[*types.VirtualSerialPort](devicesOf(hardware))
 	if len(ports) == 0 {
 		return "(the machine has no serial port yet)\n", nil
 	}
@@ -72,7 +97,7 @@ func (p *Provider) Console(ctx context.Context, machineID, providerID string) (s
 	if err == nil && len(end) == 0 {
 		return silent, nil
 	}
-	return provider.ConsoleTail(string(end), provider.ConsoleLimit), err
+	return string(end), err
 }
 
 // tail keeps the end of what is written to it, in case a server ignores the range.

@@ -13,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const diskSuffix = ".vmdk"
@@ -40,22 +41,18 @@ type shelf struct {
 	disks     []keptDisk
 }
 
-type keptDisk struct {
-	id, slot    string
-	number, set uint32
-	sizeKiB     int64
-	// holder has it attached, or is nil.
+// keptDisk has no zone, because only compute clusters with the datastore are offered.
+type keptDisk = driver.Disk[diskFile]
+
+type diskFile struct {
+	path    string
+	sizeKiB int64
+	// holder has it attached as device, or is nil.
 	holder *machine
+	device *types.VirtualDisk
 }
 
 func (s shelf) file(id string) string { return s.directory + "/" + id + diskSuffix }
-
-func (s shelf) disk(id string) (keptDisk, bool) {
-	if n := slices.IndexFunc(s.disks, func(d keptDisk) bool { return d.id == id }); n >= 0 {
-		return s.disks[n], true
-	}
-	return keptDisk{}, false
-}
 
 // shelf returns the kept disks of a slot, or all for "", with their holders.
 func (p *Provider) shelf(ctx context.Context, s *site, slot string) (shelf, error) {
@@ -86,7 +83,10 @@ func (p *Provider) shelf(ctx context.Context, s *site, slot string) (shelf, erro
 		parts := keptPattern.FindStringSubmatch(strings.TrimSuffix(file.GetFileInfo().Path, diskSuffix))
 		if info, ok := file.(*types.VmDiskFileInfo); ok && parts != nil && parts[1] == cmp.Or(slot, parts[1]) {
 			number, set := provider.ParseDiskName(parts[2])
-			found.disks = append(found.disks, keptDisk{id: parts[0], slot: parts[1], number: number, set: set, sizeKiB: info.CapacityKb})
+			found.disks = append(found.disks, keptDisk{
+				ID: parts[0], Slot: parts[1], Number: number, Set: set, GiB: uint32(info.CapacityKb << 10 / gib), Kept: true,
+				Raw: diskFile{path: found.file(parts[0]), sizeKiB: info.CapacityKb},
+			})
 		}
 	}
 	return found, p.findHolders(ctx, s, found.disks)
@@ -102,7 +102,7 @@ func (p *Provider) findHolders(ctx context.Context, s *site, disks []keptDisk) e
 		return err
 	}
 	for _, m := range machines {
-		if !slices.ContainsFunc(disks, func(d keptDisk) bool { return d.slot == m.text(extra(provider.TagSlot)) }) {
+		if !slices.ContainsFunc(disks, func(d keptDisk) bool { return d.Slot == m.text(extra(provider.TagSlot)) }) {
 			continue
 		}
 		if m, err = p.inspect(ctx, m.ref, m.id); err != nil {
@@ -112,8 +112,9 @@ func (p *Provider) findHolders(ctx context.Context, s *site, disks []keptDisk) e
 			continue
 		}
 		for _, attached := range devicesOf(m.object).disks() {
-			if n := slices.IndexFunc(disks, func(d keptDisk) bool { return d.id+diskSuffix == path.Base(fileOf(attached)) }); n >= 0 {
-				disks[n].holder = m
+			if n := slices.IndexFunc(disks, func(d keptDisk) bool { return d.ID+diskSuffix == path.Base(fileOf(attached)) }); n >= 0 {
+				disks[n].Holder, disks[n].Machine = m.ref.Value, m.id
+				disks[n].Raw.holder, disks[n].Raw.device = m, attached
 			}
 		}
 	}
@@ -123,6 +124,10 @@ func (p *Provider) findHolders(ctx context.Context, s *site, disks []keptDisk) e
 // attachKept returns the changes that attach kept disks of the slot, and create those that are missing. Creating a file that exists fails.
 func (l *launch) attachKept(ctx context.Context, controller int32, numbers []uint32) (changes []change, err error) {
 	shelf, err := l.p.shelf(ctx, l.site, l.request.GetSlot())
+	if err != nil {
+		return nil, err
+	}
+	existing, err := driver.MatchDisks(l.request, l.vm.Value, shelf.disks)
 	if err != nil {
 		return nil, err
 	}
@@ -137,87 +142,51 @@ func (l *launch) attachKept(ctx context.Context, controller int32, numbers []uin
 	for _, number := range numbers {
 		id := keptID(l.request.GetSlot(), provider.DiskName(number, l.request.GetDiskSet()))
 		attach := newDisk(controller, number, l.request.GetHardware().GetDisks()[number-1], shelf.file(id))
-		if disk, exists := shelf.disk(id); exists {
-			if disk.holder != nil && disk.holder.ref != *l.vm {
-				return nil, disk.held()
-			}
-			attach.FileOperation, attach.Device.(*types.VirtualDisk).CapacityInKB = "", disk.sizeKiB
+		if disk, exists := existing[number]; exists {
+			attach.FileOperation, attach.Device.(*types.VirtualDisk).CapacityInKB = "", disk.Raw.sizeKiB
 		}
 		changes = append(changes, attach)
 	}
 	return changes, nil
 }
 
-func (d keptDisk) held() error {
-	return provider.Errorf(provider.Held, "vsphere: disk %s is attached to %s (%s)", d.id, d.holder.name(), d.holder.ref.Value)
-}
+// diskAPI implements driver.DiskAPI.
+type diskAPI struct{ *Provider }
 
-// KeptDisks implements provider.DiskKeeper. They have no zone, because only compute clusters with the datastore are offered.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) (all []*provisionrv1.KeptDisk, err error) {
+func (p diskAPI) ListDisks(ctx context.Context, slot string) ([]keptDisk, error) {
 	s, err := p.site(ctx)
 	if err != nil {
 		return nil, err
 	}
 	shelf, err := p.shelf(ctx, s, slot)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range shelf.disks {
-		disk := &provisionrv1.KeptDisk{Id: d.id, Slot: d.slot, Number: d.number, Set: d.set, SizeGib: uint32(d.sizeKiB << 10 / gib)}
-		if d.holder != nil {
-			disk.Machine = d.holder.id
-		}
-		all = append(all, disk)
-	}
-	return all, nil
+	return shelf.disks, err
 }
 
-// shelfOf returns the kept disks of the slot that an ID names.
-func (p *Provider) shelfOf(ctx context.Context, id string) (*site, shelf, error) {
+func (p diskAPI) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	parts := keptPattern.FindStringSubmatch(id)
 	if parts == nil {
-		return nil, shelf{}, invalid("%q is not the ID of a kept disk, such as db-1-disk-1", id)
+		return keptDisk{}, invalid("%q is not the ID of a kept disk, such as db-1-disk-1", id)
 	}
+	return driver.FindDisk(ctx, p, parts[1], id)
+}
+
+func (p diskAPI) GrowDisk(ctx context.Context, d keptDisk, sizeGiB uint32) error {
+	if d.Holder == "" {
+		return invalid("no machine has disk %s", d.ID)
+	}
+	if changes := grown(d.Raw.device, sizeGiB); len(changes) > 0 {
+		return p.reconfigure(ctx, d.Raw.holder, changes, nil)
+	}
+	return nil
+}
+
+func (p diskAPI) DeleteDisk(ctx context.Context, d keptDisk) error {
 	s, err := p.site(ctx)
 	if err != nil {
-		return nil, shelf{}, err
-	}
-	found, err := p.shelf(ctx, s, parts[1])
-	return s, found, err
-}
-
-// GrowKeptDisk implements provider.DiskKeeper.
-func (p *Provider) GrowKeptDisk(ctx context.Context, id string, sizeGiB uint32) error {
-	_, shelf, err := p.shelfOf(ctx, id)
-	if err != nil {
 		return err
 	}
-	if disk, _ := shelf.disk(id); disk.holder != nil {
-		for _, attached := range devicesOf(disk.holder.object).disks() {
-			if path.Base(fileOf(attached)) != id+diskSuffix {
-				continue
-			}
-			if changes := grown(attached, sizeGiB); len(changes) > 0 {
-				return p.reconfigure(ctx, disk.holder, changes, nil)
-			}
-			return nil
-		}
-	}
-	return invalid("no machine has disk %s", id)
-}
-
-// DeleteKeptDisk implements provider.DiskKeeper.
-func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	s, shelf, err := p.shelfOf(ctx, id)
-	disk, exists := shelf.disk(id)
-	switch {
-	case err != nil || !exists:
-		return err
-	case disk.holder != nil:
-		return disk.held()
-	}
-	_, err = run(ctx, p, "delete "+shelf.file(id), methods.DeleteVirtualDisk_Task, &types.DeleteVirtualDisk_Task{
-		This: *s.services.VirtualDiskManager, Name: shelf.file(id), Datacenter: &s.datacenter.ref,
+	_, err = run(ctx, p.Provider, "delete "+d.Raw.path, methods.DeleteVirtualDisk_Task, &types.DeleteVirtualDisk_Task{
+		This: *s.services.VirtualDiskManager, Name: d.Raw.path, Datacenter: &s.datacenter.ref,
 	})
 	if is[*types.FileNotFound](err) {
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // The keys of extraConfig beside the usual tags. A guest can neither read nor change them.
@@ -161,39 +162,32 @@ func (p *Provider) inspect(ctx context.Context, vm ref, machineID string) (*mach
 	return nil, nil
 }
 
-// instances returns all virtual machines of a machine, also one that somebody has moved out of the folder.
-func (p *Provider) instances(ctx context.Context, machineID string) (s *site, all []*machine, err error) {
-	if s, err = p.site(ctx); err != nil {
-		return nil, nil, err
+// vmAPI implements driver.InstanceAPI.
+type vmAPI struct{ *Provider }
+
+// FindInstances also finds a virtual machine that somebody has moved out of the folder.
+func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*machine], err error) {
+	s, err := p.site(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if all, err = p.machines(ctx, s); err != nil {
-		return nil, nil, err
+	listed, err := p.machines(ctx, s)
+	if err != nil {
+		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(m *machine) bool { return m.id != machineID })
+	listed = slices.DeleteFunc(listed, func(m *machine) bool { return m.id != machineID })
+	for _, m := range listed {
+		all = append(all, driver.Instance[*machine]{ID: m.ref.Value, Raw: m})
+	}
 	found, err := p.byUUID(ctx, s, p.uuidOf(machineID))
-	if err != nil || found == nil || slices.ContainsFunc(all, func(m *machine) bool { return m.ref == *found }) {
-		return s, all, err
+	if err != nil || found == nil || slices.ContainsFunc(listed, func(m *machine) bool { return m.ref == *found }) {
+		return all, err
 	}
 	moved, err := p.inspect(ctx, *found, machineID)
 	if moved != nil {
-		all = append(all, moved)
+		all = append(all, driver.Instance[*machine]{ID: moved.ref.Value, Raw: moved})
 	}
-	return s, all, err
-}
-
-// one returns a machine's virtual machine, the recorded one if there are several, or NotFound.
-func (p *Provider) one(ctx context.Context, machineID, providerID string) (*site, *machine, error) {
-	s, all, err := p.instances(ctx, machineID)
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(all) > 0 {
-		n := max(0, slices.IndexFunc(all, func(m *machine) bool { return m.ref.Value == providerID }))
-		if m, err := p.inspect(ctx, all[n].ref, machineID); m != nil || err != nil {
-			return s, m, err
-		}
-	}
-	return nil, nil, provider.Errorf(provider.NotFound, "vsphere: there is no machine %s", machineID)
+	return all, err
 }
 
 // reconfigure changes a virtual machine, unless it has changed since it was read.
@@ -214,11 +208,7 @@ func options(entries map[string]string) (all []types.BaseOptionValue) {
 	return all
 }
 
-// Restart implements provider.Provider with a reset.
-func (p *Provider) Restart(ctx context.Context, machineID, providerID string) error {
-	_, m, err := p.one(ctx, machineID, providerID)
-	if err == nil {
-		_, err = run(ctx, p, "reset "+m.name(), methods.ResetVM_Task, &types.ResetVM_Task{This: m.ref})
-	}
+func (p vmAPI) RestartInstance(ctx context.Context, m *machine) error {
+	_, err := run(ctx, p.Provider, "reset "+m.name(), methods.ResetVM_Task, &types.ResetVM_Task{This: m.ref})
 	return err
 }

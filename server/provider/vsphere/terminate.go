@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // endedFor is longer than a call of Launch may take.
@@ -41,41 +41,24 @@ func (e *endings) has(machineID string) bool {
 }
 
 // Terminate implements provider.Provider.
-func (p *Provider) Terminate(ctx context.Context, machineID, _ string) error {
+func (p *Provider) Terminate(ctx context.Context, machineID, providerID string) error {
 	p.ended.add(machineID)
-	_, all, err := p.instances(ctx, machineID)
-	if err != nil {
-		return err
-	}
-	return p.remove(ctx, all...)
+	return p.Instances.Terminate(ctx, machineID, providerID)
 }
 
-// Prune implements provider.Provider.
-func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
-	_, all, err := p.instances(ctx, machineID)
-	if err != nil {
-		return err
-	}
-	n := slices.IndexFunc(all, func(m *machine) bool { return m.ref.Value == keep })
-	if n < 0 {
-		return provider.Errorf(provider.NotFound, "vsphere: machine %s has no virtual machine %s to keep", machineID, keep)
-	}
-	return p.remove(ctx, slices.Delete(all, n, n+1)...)
-}
+func (p vmAPI) DeleteInstance(ctx context.Context, m *machine, _ bool) error { return p.remove(ctx, m) }
 
-// remove destroys virtual machines, from whatever stage they have reached.
-func (p *Provider) remove(ctx context.Context, all ...*machine) error {
-	for _, m := range all {
-		r := &removal{p: p, vm: m.ref, id: m.id}
-		err := repeat(ctx, func() (bool, error) { return r.step(ctx) })
-		if err != nil && ctx.Err() != nil && r.cloning {
-			return unknown("%s has no configuration yet: wait for its clone to end, or delete it in vCenter if there is none", m.name())
-		}
-		if err != nil {
-			return err
-		}
+// DeleteLeftovers has nothing to do: all that a machine has is part of its virtual machine.
+func (vmAPI) DeleteLeftovers(context.Context, string) error { return nil }
+
+// remove destroys a virtual machine, from whatever stage it has reached.
+func (p *Provider) remove(ctx context.Context, m *machine) error {
+	r := &removal{p: p, vm: m.ref, id: m.id}
+	err := repeat(ctx, func() (bool, error) { return r.step(ctx) })
+	if err != nil && ctx.Err() != nil && r.cloning {
+		return unknown("%s has no configuration yet: wait for its clone to end, or delete it in vCenter if there is none", m.name())
 	}
-	return nil
+	return err
 }
 
 // removal is that of one virtual machine.
@@ -84,8 +67,8 @@ type removal struct {
 	vm      ref
 	id      string
 	cloning bool
-	// asked is when the guest was asked to shut down.
-	asked time.Time
+	// asked says that the guest has had its time to shut down.
+	asked bool
 }
 
 func (r *removal) step(ctx context.Context) (done bool, err error) {
@@ -110,24 +93,34 @@ func (r *removal) step(ctx context.Context) (done bool, err error) {
 	if len(detach) > 0 || keeps && m.text(extra(stageKey)) != ending {
 		return false, r.p.reconfigure(ctx, m, detach, map[string]string{stageKey: ending})
 	}
+	if err := r.p.deleteConsole(ctx, m); err != nil {
+		return false, err
+	}
 	_, err = run(ctx, r.p, "destroy "+m.name(), methods.Destroy_Task, &types.Destroy_Task{This: m.ref})
 	return err == nil, err
 }
 
 // stop powers a machine off. If it has data that outlives it, its guest may first shut down.
 func (r *removal) stop(ctx context.Context, m *machine, gently bool) error {
-	if gently && r.asked.IsZero() {
-		r.asked = time.Now()
-		_, err := call(ctx, r.p, "shut down "+m.name(), methods.ShutdownGuest, &types.ShutdownGuest{This: m.ref})
-		// A fault means that the guest cannot be asked, usually because its tools do not run.
-		if faultOf(err) == nil {
-			return err
-		}
-	} else if time.Since(r.asked) < provider.ShutdownGrace {
-		return nil
+	if !gently || r.asked {
+		_, err := run(ctx, r.p, "power off "+m.name(), methods.PowerOffVM_Task, &types.PowerOffVM_Task{This: m.ref})
+		return err
 	}
-	_, err := run(ctx, r.p, "power off "+m.name(), methods.PowerOffVM_Task, &types.PowerOffVM_Task{This: m.ref})
-	return err
+	r.asked = true
+	return driver.Guest{
+		Machine: m.id, Poll: time.Second, Log: r.p.log,
+		Ask: func() error {
+			_, err := call(ctx, r.p, "shut down "+m.name(), methods.ShutdownGuest, &types.ShutdownGuest{This: m.ref})
+			if is[*types.ToolsUnavailable](err) {
+				return provider.Errorf(provider.Invalid, "%w", err)
+			}
+			return err
+		},
+		Off: func() (bool, error) {
+			now, err := r.p.inspect(ctx, r.vm, r.id)
+			return now == nil || !now.poweredOn(), err
+		},
+	}.ShutDown(ctx)
 }
 
 // detachments returns the changes that save all disks outside the machine's directory: the kept ones, and any that others have attached.

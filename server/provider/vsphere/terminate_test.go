@@ -1,6 +1,8 @@
 package vsphere
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -87,6 +89,22 @@ func TestGuestWithKeptDisksMayShutDown(t *testing.T) {
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
+		}
+	})
+}
+
+func TestDirectoryGoesUnlessTheConsoleMustStay(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		for _, refusal := range []types.BaseMethodFault{nil, &types.NoPermission{}} {
+			id := l.launch(l.request(wish())).MachineID
+			l.Inject("DeleteDatastoreFile_Task", refusal, 0, 0)
+			l.ok(l.p.Terminate(t.Context(), id, ""))
+			l.datastore(func(d *simulator.Datastore) {
+				_, err := os.Stat(filepath.Join(d.Summary.Url, l.p.nameOf("db-1", id)))
+				if left := err == nil; left != (refusal != nil) {
+					t.Errorf("with the refusal %T, the directory is left: %t", refusal, left)
+				}
+			})
 		}
 	})
 }

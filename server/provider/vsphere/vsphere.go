@@ -3,6 +3,7 @@ package vsphere
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -33,16 +35,22 @@ type Config struct {
 	Transport http.RoundTripper
 	// Getenv reads the credentials. Default: os.Getenv.
 	Getenv func(string) string
+	// Logger defaults to slog.Default.
+	Logger *slog.Logger
 }
 
 // Provider launches the machines of one cluster in one folder of a vCenter. It is safe for concurrent use.
 type Provider struct {
+	driver.Instances[*machine]
+	provider.DiskKeeper
+
 	cluster string
 	spec    *provisionrv1.VsphereProvider
 	limiter *provider.Limiter
 	api     *connection
 	cache   provider.Cache
 	ended   endings
+	log     *slog.Logger
 }
 
 var (
@@ -55,7 +63,8 @@ var (
 // Kind creates the providers of the kind vsphere.
 func Kind() provider.Kind {
 	return provider.Kind{Name: "vsphere", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
-		return New(Config{ClusterID: env.ClusterID, Spec: p.GetSpec().GetVsphere(), CallsPerSecond: p.GetSpec().GetCallsPerSecond()})
+		spec := p.GetSpec()
+		return New(Config{ClusterID: env.ClusterID, Spec: spec.GetVsphere(), CallsPerSecond: spec.GetCallsPerSecond(), Logger: env.Logger})
 	}}
 }
 
@@ -87,7 +96,9 @@ func New(config Config) (*Provider, error) {
 	if name := config.Spec.GetCredentials(); name != "" {
 		api.suffix = "_" + name
 	}
-	return &Provider{cluster: config.ClusterID, spec: config.Spec, limiter: limiter, api: api}, nil
+	p := &Provider{cluster: config.ClusterID, spec: config.Spec, limiter: limiter, api: api, log: cmp.Or(config.Logger, slog.Default())}
+	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(vmAPI{p})), driver.Disks(driver.Opened(diskAPI{p}))
+	return p, nil
 }
 
 // Run waits until ctx ends, which is when the server drops the provider, and logs out.
