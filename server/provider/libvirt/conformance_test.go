@@ -20,6 +20,7 @@ func TestLibvirtd(t *testing.T) {
 	t.Run("Images", h.images)
 	t.Run("Strangers", h.strangers)
 	t.Run("Attempts", h.attempts)
+	t.Run("Shutdown", h.shutdown)
 	t.Run("Remote", h.remote)
 	t.Run("Check", h.findings)
 	t.Run("Conformance", h.conformance)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"path"
 
@@ -9,17 +8,42 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 func (p *hypervisor) KeptDisks(ctx context.Context, slot string) (all []*provisionrv1.KeptDisk, err error) {
 	err = p.connected(ctx, func(s *session) error {
-		all, err = s.keptDisks(slot)
+		all, err = s.keeper().KeptDisks(ctx, slot)
 		return err
 	})
 	return all, err
 }
 
-func (s *session) keptDisks(wanted string) (all []*provisionrv1.KeptDisk, err error) {
+func (p *hypervisor) GrowKeptDisk(ctx context.Context, id string, sizeGib uint32) error {
+	return p.connected(ctx, func(s *session) error { return s.keeper().GrowKeptDisk(ctx, id, sizeGib) })
+}
+
+func (p *hypervisor) DeleteKeptDisk(ctx context.Context, id string) error {
+	return p.connected(ctx, func(s *session) error { return s.keeper().DeleteKeptDisk(ctx, id) })
+}
+
+func (s *session) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(s)) }
+
+// keptDisk has its holder as Raw.
+type keptDisk = driver.Disk[*domain]
+
+// diskOf describes a volume, which need not exist, without its size.
+func (s *session) diskOf(name string, domains []*domain) keptDisk {
+	d := keptDisk{ID: name, Raw: s.holder(domains, name)}
+	d.Slot, d.Number, d.Set = s.slotOf(name)
+	d.Kept = d.Slot != ""
+	if d.Raw != nil {
+		d.Holder, d.Machine = d.Raw.handle.Name, d.Raw.machine
+	}
+	return d
+}
+
+func (s *session) ListDisks(_ context.Context, slot string) (all []keptDisk, err error) {
 	volumes, err := s.volumes()
 	if err != nil {
 		return nil, err
@@ -29,8 +53,7 @@ func (s *session) keptDisks(wanted string) (all []*provisionrv1.KeptDisk, err er
 		return nil, err
 	}
 	for _, name := range volumes {
-		slot, number, set := s.slotOf(name)
-		if slot == "" || wanted != "" && slot != wanted {
+		if of, _, _ := s.slotOf(name); of == "" || slot != "" && of != slot {
 			continue
 		}
 		_, size, _, err := s.api.StorageVolGetInfo(s.handle(name))
@@ -39,49 +62,29 @@ func (s *session) keptDisks(wanted string) (all []*provisionrv1.KeptDisk, err er
 		} else if err != nil {
 			return nil, err
 		}
-		disk := &provisionrv1.KeptDisk{Id: name, Slot: slot, Number: number, Set: set, SizeGib: uint32(size / gib)}
-		if d := s.holder(domains, name); d != nil {
-			disk.Machine = cmp.Or(d.machine, d.handle.Name)
-		}
-		all = append(all, disk)
+		d := s.diskOf(name, domains)
+		d.GiB = uint32(size / gib)
+		all = append(all, d)
 	}
 	return all, nil
 }
 
-func (p *hypervisor) GrowKeptDisk(ctx context.Context, id string, sizeGib uint32) error {
-	if slot, _, _ := p.slotOf(id); slot == "" {
-		return invalid("%s is not a kept disk of this cluster", id)
-	}
-	return p.connected(ctx, func(s *session) error {
-		domains, err := s.domains()
-		if err != nil {
-			return err
-		}
-		d := s.holder(domains, id)
-		if d == nil {
-			return invalid("no domain has disk %s", id)
-		}
-		file, size := path.Join(s.dir, id), uint64(sizeGib)*gib
-		// A resize would also shrink it.
-		if _, present, _, err := s.api.DomainGetBlockInfo(d.handle, file, 0); err != nil || present >= size {
-			return err
-		}
-		return s.api.DomainBlockResize(d.handle, file, size, libvirt.DomainBlockResizeBytes)
-	})
+// GetDisk leaves the size to GrowDisk, which asks the domain.
+func (s *session) GetDisk(_ context.Context, id string) (keptDisk, error) {
+	domains, err := s.domains()
+	return s.diskOf(id, domains), err
 }
 
-func (p *hypervisor) DeleteKeptDisk(ctx context.Context, id string) error {
-	if slot, _, _ := p.slotOf(id); slot == "" {
-		return invalid("%s is not a kept disk of this cluster", id)
+func (s *session) GrowDisk(_ context.Context, d keptDisk, sizeGib uint32) error {
+	if d.Holder == "" {
+		return invalid("no domain has disk %s", d.ID)
 	}
-	return p.connected(ctx, func(s *session) error {
-		domains, err := s.domains()
-		if err != nil {
-			return err
-		}
-		if d := s.holder(domains, id); d != nil {
-			return failure(provider.Held, "%s is a disk of domain %s", id, d.handle.Name)
-		}
-		return s.delete(ctx, id)
-	})
+	file, size := path.Join(s.dir, d.ID), uint64(sizeGib)*gib
+	// A resize would also shrink it.
+	if _, present, _, err := s.api.DomainGetBlockInfo(d.Raw.handle, file, 0); err != nil || present >= size {
+		return err
+	}
+	return s.api.DomainBlockResize(d.Raw.handle, file, size, libvirt.DomainBlockResizeBytes)
 }
+
+func (s *session) DeleteDisk(ctx context.Context, d keptDisk) error { return s.delete(ctx, d.ID) }

@@ -96,8 +96,8 @@ func (s *session) admit(r *provisionrv1.LaunchRequest) error {
 	}
 	others = slices.DeleteFunc(others, func(d *domain) bool { return d.machine == r.GetMachineId() }) // Another server may be at it too.
 	for _, disk := range s.dataDisks(r) {
-		if d := s.holder(others, disk.volume); d != nil {
-			return failure(provider.Held, "%s is a disk of domain %s", disk.volume, d.handle.Name)
+		if err := s.diskOf(disk.volume, others).CheckFree(); err != nil {
+			return err
 		}
 	}
 	used, limit, err := s.memory(others)

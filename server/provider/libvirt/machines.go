@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"path"
+	"time"
 
 	"github.com/digitalocean/go-libvirt"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 func (p *hypervisor) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
@@ -31,24 +34,20 @@ func (s *session) list() (all []provider.Instance, err error) {
 	if err != nil {
 		return nil, err
 	}
-	listed := map[string]bool{"": true}
-	add := func(machine string, state provider.State, address string) {
-		if !listed[machine] {
-			listed[machine] = true
-			all = append(all, s.instance(machine, state, address))
-		}
-	}
 	for _, d := range domains {
 		state := provider.Stopped
 		if d.active() {
 			state = provider.Running
 		}
-		add(d.machine, state, d.Metadata.Address)
+		if d.machine != "" {
+			all = append(all, s.instance(d.machine, state, d.Metadata.Address))
+		}
 	}
+	var left []provider.Instance
 	for _, name := range volumes {
-		add(s.machineOf(name), provider.Stopped, "")
+		left = append(left, s.instance(s.machineOf(name), provider.Stopped, ""))
 	}
-	return all, nil
+	return driver.WithLeftovers(all, left), nil
 }
 
 func (p *hypervisor) Terminate(ctx context.Context, machine, _ string) error {
@@ -57,7 +56,7 @@ func (p *hypervisor) Terminate(ctx context.Context, machine, _ string) error {
 
 // remove deletes a machine's domain and then its own volumes.
 func (s *session) remove(ctx context.Context, machine string) error {
-	if err := s.removeDomain(machine); err != nil {
+	if err := s.removeDomain(ctx, machine); err != nil {
 		return err
 	}
 	// This finds the console's rotated logs. Those that it misses turn up later, as left-overs.
@@ -73,12 +72,16 @@ func (s *session) remove(ctx context.Context, machine string) error {
 	return err
 }
 
-// removeDomain undefines first, so that a late launch cannot start the domain again.
-func (s *session) removeDomain(machine string) error {
-	handle, err := s.api.DomainLookupByUUID(s.domainUUID(machine))
-	if err != nil {
-		return ignoring(err, libvirt.ErrNoDomain)
+// removeDomain undefines before it destroys, so that a late launch cannot start the domain again.
+func (s *session) removeDomain(ctx context.Context, machine string) error {
+	d, err := s.domainOf(machine)
+	if d == nil {
+		return err
 	}
+	if err := s.shutDown(ctx, d); err != nil {
+		return err
+	}
+	handle := d.handle
 	const all = libvirt.DomainUndefineManagedSave | libvirt.DomainUndefineSnapshotsMetadata | libvirt.DomainUndefineCheckpointsMetadata
 	// Each fails if it was done before. Whether both were done shows in the end.
 	undefined, destroyed := s.api.DomainUndefineFlags(handle, all), s.api.DomainDestroy(handle)
@@ -86,6 +89,31 @@ func (s *session) removeDomain(machine string) error {
 		return errors.Join(fmt.Errorf("domain %s is still there", handle.Name), undefined, destroyed)
 	}
 	return ignoring(err, libvirt.ErrNoDomain)
+}
+
+// shutDown lets a guest power off if it has ever written to a kept disk, as mounting does.
+func (s *session) shutDown(ctx context.Context, d *domain) error {
+	written := false
+	for _, source := range d.Sources {
+		if slot, _, _ := s.slotOf(path.Base(source.File)); slot != "" && d.active() && !written {
+			_, _, writes, _, _, err := s.api.DomainBlockStats(d.handle, source.File)
+			if _, answered := errors.AsType[libvirt.Error](err); err != nil && !answered {
+				return err
+			}
+			written = err != nil || writes != 0
+		}
+	}
+	if !written {
+		return nil
+	}
+	return driver.Guest{
+		Machine: d.machine, Poll: 250 * time.Millisecond, Log: s.Logger,
+		Ask: func() error { return s.api.DomainShutdown(d.handle) },
+		Off: func() (bool, error) {
+			active, err := s.api.DomainIsActive(d.handle)
+			return active == 0, ignoring(err, libvirt.ErrNoDomain)
+		},
+	}.ShutDown(ctx)
 }
 
 // Prune has nothing to do: a host holds one domain for each UUID.

@@ -121,6 +121,34 @@ func (h *host) attempts(t *testing.T) {
 	check(t, p.Terminate(t.Context(), id, ""))
 }
 
+// shutdown plays a guest that writes to its kept disk, and powers off a while after it is asked to.
+func (h *host) shutdown(t *testing.T) {
+	const domainShutdown, domainIsActive = 33, 150
+	p, w := h.start(t, "shutdown"), smallWish()
+	w.Hardware.Disks = []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}
+	request := requestFor(t, p, "shutdown", w)
+	request.Request.KeptDisks = []uint32{1}
+	id := must(p.Launch(t.Context(), request)).MachineID
+	guest := must(h.api.DomainLookupByUUID(names("shutdown").domainUUID(id)))
+	for _, command := range []string{`"aio_write 0 512"`, "aio_flush"} {
+		must(h.api.QEMUDomainMonitorCommand(guest, "qemu-io -d virtio-disk1/virtio-backend "+command, 1))
+	}
+	var calls []uint32
+	h.set(func(procedure uint32) fate {
+		if procedure == domainShutdown || procedure == domainIsActive || procedure == domainDestroy {
+			if calls = append(calls, procedure); len(calls) == 3 {
+				_ = h.api.DomainDestroy(guest) // a failure shows as further calls
+			}
+		}
+		return pass
+	})
+	check(t, p.Terminate(t.Context(), id, ""))
+	h.set(nil)
+	if want := []uint32{domainShutdown, domainIsActive, domainIsActive, domainDestroy}; !slices.Equal(calls, want) {
+		t.Errorf("got procedures %v, want %v", calls, want)
+	}
+}
+
 func (h *host) findings(t *testing.T) {
 	w := smallWish()
 	w.Count, w.Hardware.DiskGib = hostMiB/guestMiB+1, 65536

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/machines"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
@@ -28,6 +29,7 @@ type Config struct {
 // Provider runs the virtual machines of one cluster on this host. It is safe for concurrent use, also by several processes.
 type Provider struct {
 	machines.Host
+	provider.DiskKeeper
 	config  Config
 	builder *image.Builder
 	fetcher *image.Fetcher
@@ -63,6 +65,7 @@ func New(config Config) (*Provider, error) {
 		return nil, err
 	}
 	p := &Provider{config: config, grace: provider.ShutdownGrace}
+	p.DiskKeeper = driver.Disks(driver.Opened(diskAPI{p}))
 	var err error
 	if p.Host, err = machines.OpenHost(config.Site, config.Logger, p.linkName); err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package qemu
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/files"
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
@@ -53,31 +55,31 @@ func (p *Provider) holder(slot string, number, set uint32) (string, error) {
 	return "", nil
 }
 
-// ensureKeptDisks creates or grows the slot's kept disks, preserving their data. Sizes are in bytes. It returns Held if another machine has
-// one of them. The caller holds the slot's lock.
-func (p *Provider) ensureKeptDisks(ctx context.Context, request *provisionrv1.LaunchRequest, dataDisks []int64) error {
-	slot, set := request.GetSlot(), request.GetDiskSet()
-	for _, n := range request.GetKeptDisks() {
-		by, err := p.holder(slot, n, set)
-		if err != nil {
+// keptDisk has its file as Raw.
+type keptDisk = driver.Disk[string]
+
+// diskAPI implements driver.DiskAPI. Changes need the slot's lock.
+type diskAPI struct{ *Provider }
+
+// ensure creates or grows a launch's kept disks.
+func (p diskAPI) ensure(ctx context.Context, r *provisionrv1.LaunchRequest) error {
+	var existing, missing []keptDisk
+	for _, n := range r.GetKeptDisks() {
+		switch d, err := p.GetDisk(ctx, r.GetSlot()+"/"+provider.DiskName(n, r.GetDiskSet())); {
+		case provider.KindOf(err) == provider.NotFound:
+			missing = append(missing, d)
+		case err != nil:
 			return err
+		default:
+			existing = append(existing, d)
 		}
-		if by != "" && by != request.GetMachineId() {
-			return provider.Errorf(provider.Held, "disk %d of %s is in use by machine %s, which is not terminated", n, slot, by)
-		}
-		path, size := p.keptPath(slot, n, set), dataDisks[n-1]
-		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-			return err
-		}
-		present, err := image.Size(ctx, path)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			err = makeKept(ctx, path, size)
-		case err == nil && present < size:
-			_, err = image.Run(ctx, "qemu-img", "resize", "-q", "-f", "qcow2", path, fmt.Sprint(size))
-		}
-		if err != nil {
-			return fmt.Errorf("disk %d of %s: %w", n, slot, err)
+	}
+	if _, err := driver.InheritDisks(ctx, p, r, existing); err != nil {
+		return err
+	}
+	for _, d := range missing {
+		if err := makeKept(ctx, d.Raw, int64(r.GetHardware().GetDisks()[d.Number-1].GetSizeGib())<<30); err != nil {
+			return fmt.Errorf("disk %s: %w", d.ID, err)
 		}
 	}
 	return nil
@@ -85,6 +87,9 @@ func (p *Provider) ensureKeptDisks(ctx context.Context, request *provisionrv1.La
 
 // makeKept makes an empty disk, and removes what an interrupted launch left of one.
 func makeKept(ctx context.Context, path string, size int64) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
 	left, err := filepath.Glob(path + ".*")
 	for _, half := range left {
 		err = errors.Join(err, os.Remove(half))
@@ -98,60 +103,73 @@ func makeKept(ctx context.Context, path string, size int64) error {
 	return files.Sync(filepath.Dir(path))
 }
 
-// KeptDisks implements provider.DiskKeeper.
-func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	paths, err := filepath.Glob(filepath.Join(p.config.DataDir, keptDir, "*", "*"+keptSuffix))
-	if err != nil {
-		return nil, host.Unknown("cannot list kept disks: %w", err)
-	}
-	var all []*provisionrv1.KeptDisk
-	for _, path := range paths {
-		d := diskOf(path)
-		if d == nil || slot != "" && d.GetSlot() != slot {
-			continue
-		}
-		size, err := image.Size(ctx, path)
-		if errors.Is(err, fs.ErrNotExist) {
+func (p diskAPI) ListDisks(ctx context.Context, slot string) (all []keptDisk, err error) {
+	names, err := fs.Glob(os.DirFS(filepath.Join(p.config.DataDir, keptDir)), cmp.Or(slot, "*")+"/*"+keptSuffix)
+	for _, name := range names {
+		d, err := p.GetDisk(ctx, strings.TrimSuffix(name, keptSuffix))
+		if provider.KindOf(err) == provider.NotFound {
 			continue // deleted meanwhile
 		}
-		if err == nil {
-			d.Machine, err = p.holder(d.GetSlot(), d.GetNumber(), d.GetSet())
-		}
 		if err != nil {
-			return nil, host.Unknown("cannot list kept disks: %w", err)
+			return nil, err
 		}
-		d.SizeGib = uint32(size >> 30)
 		all = append(all, d)
 	}
-	return all, nil
+	return all, err
 }
 
-// diskOf parses the file name of a kept disk. It returns nil for other files, such as leftovers of an interrupted launch.
-func diskOf(path string) *provisionrv1.KeptDisk {
-	slot := filepath.Base(filepath.Dir(path))
-	name := strings.TrimSuffix(filepath.Base(path), keptSuffix)
+// GetDisk takes an ID such as db-1/1. With NotFound it still says where the disk would be.
+func (p diskAPI) GetDisk(ctx context.Context, id string) (d keptDisk, err error) {
+	slot, name, _ := strings.Cut(id, "/")
 	number, set := provider.ParseDiskName(name)
 	if provider.DiskName(number, set) != name || !host.ValidID(slot) {
-		return nil
+		return d, nil
 	}
-	return &provisionrv1.KeptDisk{Id: slot + "/" + name, Slot: slot, Number: number, Set: set}
-}
-
-// withDisk calls f with a kept disk, its file and its holder, under the slot's lock. verb says what f does.
-func (p *Provider) withDisk(ctx context.Context, verb, id string, f func(d *provisionrv1.KeptDisk, path string) error) error {
-	d := diskOf(id + keptSuffix)
-	if d == nil || d.GetId() != id {
-		return provider.Errorf(provider.Invalid, "%q is not a kept disk of provider %s", id, p.config.Name)
-	}
-	lock, err := p.lockSlot(ctx, d.GetSlot())
-	if err == nil {
-		defer lock.Release()
-		d.Machine, err = p.holder(d.GetSlot(), d.GetNumber(), d.GetSet())
-	}
-	if err == nil {
-		err = f(d, p.keptPath(d.GetSlot(), d.GetNumber(), d.GetSet()))
+	d = keptDisk{ID: id, Slot: slot, Number: number, Set: set, Kept: true, Raw: p.keptPath(slot, number, set)}
+	size, err := image.Size(ctx, d.Raw)
+	if errors.Is(err, fs.ErrNotExist) {
+		return d, provider.Errorf(provider.NotFound, "there is no disk %s", id)
 	}
 	if err != nil {
+		return d, host.Unknown("cannot read disk "+id+": %w", err)
+	}
+	d.Machine, err = p.holder(slot, number, set)
+	d.Holder, d.GiB = d.Machine, uint32(size>>30)
+	return d, err
+}
+
+func (p diskAPI) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
+	size := int64(gib) << 30
+	if d.Machine == "" {
+		_, err := image.Run(ctx, "qemu-img", "resize", "-q", "-f", "qcow2", d.Raw, fmt.Sprint(size))
+		return err
+	}
+	r, _, err := p.recorded(d.Machine)
+	if err != nil {
+		return err
+	}
+	if r.Machine.onNVMe(d.Number) {
+		return provider.Errorf(provider.Invalid, "an earlier release attached it by NVMe, which QEMU cannot resize: replace the machine")
+	}
+	return p.tell(ctx, d.Machine, "block_resize", map[string]any{"node-name": dataNode(d.Number), "size": size})
+}
+
+func (diskAPI) DeleteDisk(_ context.Context, d keptDisk) error {
+	err := os.Remove(d.Raw)
+	_ = os.Remove(filepath.Dir(d.Raw)) // fails if the slot has other disks
+	return err
+}
+
+// withSlot calls f under the lock of a disk's slot. verb says what f does.
+func (p *Provider) withSlot(ctx context.Context, verb, id string, f func() error) error {
+	if slot, _, ok := strings.Cut(id, "/"); ok && host.ValidID(slot) {
+		lock, err := p.lockSlot(ctx, slot)
+		if err != nil {
+			return host.Unknown("cannot lock the disks of "+slot+": %w", err)
+		}
+		defer lock.Release()
+	}
+	if err := f(); err != nil {
 		return provider.Errorf(provider.KindOf(err), "cannot %s disk %s: %w", verb, id, err)
 	}
 	return nil
@@ -159,39 +177,10 @@ func (p *Provider) withDisk(ctx context.Context, verb, id string, f func(d *prov
 
 // GrowKeptDisk implements provider.DiskKeeper.
 func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	return p.withDisk(ctx, "grow", id, func(d *provisionrv1.KeptDisk, path string) error {
-		size := int64(gib) << 30
-		// block_resize would also shrink it.
-		if present, err := image.Size(ctx, path); err != nil || present >= size {
-			return err
-		}
-		if d.GetMachine() == "" {
-			return provider.Errorf(provider.Invalid, "no machine has it")
-		}
-		r, _, err := p.recorded(d.GetMachine())
-		if err != nil {
-			return err
-		}
-		if r.Machine.onNVMe(d.GetNumber()) {
-			return provider.Errorf(provider.Invalid, "an earlier release attached it by NVMe, which QEMU cannot resize: replace the machine")
-		}
-		_, err = queryQMP(ctx, p.Machines.Path(d.GetMachine()), func(m *monitor) (struct{}, error) {
-			return struct{}{}, m.executeWith("block_resize", map[string]any{"node-name": dataNode(d.GetNumber()), "size": size}, nil)
-		})
-		return err
-	})
+	return p.withSlot(ctx, "grow", id, func() error { return p.DiskKeeper.GrowKeptDisk(ctx, id, gib) })
 }
 
 // DeleteKeptDisk implements provider.DiskKeeper.
 func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	return p.withDisk(ctx, "delete", id, func(d *provisionrv1.KeptDisk, path string) error {
-		if d.GetMachine() != "" {
-			return provider.Errorf(provider.Held, "it is in use by machine %s", d.GetMachine())
-		}
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		_ = os.Remove(filepath.Dir(path)) // fails if the slot has other disks
-		return nil
-	})
+	return p.withSlot(ctx, "delete", id, func() error { return p.DiskKeeper.DeleteKeptDisk(ctx, id) })
 }

@@ -89,7 +89,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 			return fail(err)
 		}
 		defer slot.Release()
-		if err := p.ensureKeptDisks(making, launch.Request, order.dataDisks); err != nil {
+		if err := (diskAPI{p}).ensure(making, launch.Request); err != nil {
 			return fail(err)
 		}
 	}

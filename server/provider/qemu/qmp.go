@@ -145,3 +145,9 @@ func queryQMP[T any](ctx context.Context, dir string, question func(*monitor) (T
 	answer, err := question(m)
 	return answer, errors.Join(err, m.close())
 }
+
+// tell sends a machine's QEMU one command that has no result.
+func (p *Provider) tell(ctx context.Context, id, command string, arguments map[string]any) error {
+	_, err := queryQMP(ctx, p.Machines.Path(id), func(m *monitor) (any, error) { return nil, m.executeWith(command, arguments, nil) })
+	return err
+}
