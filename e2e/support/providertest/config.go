@@ -84,6 +84,11 @@ type Controls struct {
 	Duplicate func(t *testing.T, cluster, machineID string)
 	// Leftover creates a resource without an instance, such as a port or a disk, as an interrupted launch would.
 	Leftover func(t *testing.T, cluster, machineID string)
+	// Twin makes a detached disk with the tags of a kept one, as a person who restores a snapshot might, and returns its id. A provider
+	// whose disks have their identity in a unique name needs none.
+	Twin func(t *testing.T, cluster string, of *provisionrv1.KeptDisk) string
+	// PowerCuts counts the machines that lost their power while they ran. A cloud that shuts down what it deletes needs none.
+	PowerCuts func() int
 	// Sent returns the image, type, zone, network, subnet, groups and spot setting of the machine's create request. Fields that the
 	// API lacks are empty.
 	Sent func(t *testing.T, machineID string) *provisionrv1.Choice
@@ -106,7 +111,9 @@ type Controls struct {
 }
 
 // KeptDisks are the cases of providers whose disks outlive their machine.
-func KeptDisks() []Case { return []Case{KeptDisk, HeldDisk, DiskSets, GrownDisk, KeptDiskFaults} }
+func KeptDisks() []Case {
+	return []Case{KeptDisk, HeldDisk, DiskSets, GrownDisk, DiskZone, TwinDisks, CleanShutdown, KeptDiskFaults}
+}
 
 // Cases are all cases, in the order in which they run.
 func Cases() (all []Case) {
@@ -141,6 +148,9 @@ const (
 	HeldDisk         Case = "HeldDisk"
 	DiskSets         Case = "DiskSets"
 	GrownDisk        Case = "GrownDisk"
+	DiskZone         Case = "DiskZone"
+	TwinDisks        Case = "TwinDisks"
+	CleanShutdown    Case = "CleanShutdown"
 
 	KeptDiskFaults     Case = "KeptDiskFaults"
 	LostLaunch         Case = "LostLaunch"

@@ -3,6 +3,7 @@ package providertest
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -205,6 +206,75 @@ func (r *run) grownDisk(t *testing.T, p provider.Provider) {
 	}
 	r.terminate(t, p, i)
 	r.deleteDisk(t, p, slot)
+}
+
+// diskZone checks that a launch in another zone than its disk's is refused before it changes anything.
+func (r *run) diskZone(t *testing.T, p provider.Provider) {
+	const slot = "zone-1"
+	r.once(t, p, r.keeps(t, p, slot, leastGib))
+	defer r.deleteDisk(t, p, slot)
+	zone, choices := r.disk(t, p, slot, "").GetZone(), r.resolve(t, p, r.wish(t, p, 1))
+	n := slices.IndexFunc(choices, func(c *provisionrv1.Choice) bool { return c.GetZone() != "" && c.GetZone() != zone })
+	if zone == "" || n < 0 {
+		t.Skip("every choice can have the disk")
+	}
+	request := r.keeps(t, p, slot, leastGib+1)
+	request.Request.Choice = choices[n]
+	_, err := p.Launch(t.Context(), request)
+	wants(t, "a launch in another zone", err, provider.Invalid)
+	r.only(t, p)
+	if d := r.disk(t, p, slot, ""); d.GetSizeGib() != leastGib {
+		t.Errorf("a refused launch has grown the disk: %v", d)
+	}
+}
+
+// twinDisks checks that a launch leaves the choice between two disks of one identity to an operator.
+func (r *run) twinDisks(t *testing.T, p provider.Provider) {
+	if r.Cloud.Twin == nil {
+		t.Skip("no two disks can have one identity")
+	}
+	const slot = "twin-1"
+	r.once(t, p, r.keeps(t, p, slot, leastGib))
+	first := r.disk(t, p, slot, "")
+	twin := r.Cloud.Twin(t, r.cluster, first)
+	_, err := p.Launch(t.Context(), r.keeps(t, p, slot, leastGib))
+	if !wants(t, "a launch with twin disks", err, provider.Invalid) {
+		return
+	}
+	if !strings.Contains(err.Error(), first.GetId()) || !strings.Contains(err.Error(), twin) {
+		t.Errorf("got %q, want it to name %s and %s", err, first.GetId(), twin)
+	}
+	r.only(t, p)
+	if err := keeper(t, p).DeleteKeptDisk(t.Context(), first.GetId()); err != nil {
+		t.Fatalf("DeleteKeptDisk: %v", err)
+	}
+	r.disk(t, p, slot, "")
+	next := r.launch(t, p, r.keeps(t, p, slot, leastGib))
+	if d := r.disk(t, p, slot, next.MachineID); d.GetId() != twin {
+		t.Errorf("the next machine has %v, want %s", d, twin)
+	}
+	r.terminate(t, p, next)
+	r.deleteDisk(t, p, slot)
+}
+
+// cleanShutdown checks that a machine with a kept disk is off before it is deleted, and that no other is waited for.
+func (r *run) cleanShutdown(t *testing.T, p provider.Provider) {
+	if r.Cloud.PowerCuts == nil {
+		t.Skip("the cloud counts no power cuts")
+	}
+	const slot = "shutdown-1"
+	before := r.Cloud.PowerCuts()
+	r.once(t, p, r.keeps(t, p, slot, leastGib))
+	if r.Cloud.PowerCuts() != before {
+		t.Error("a machine with a kept disk lost its power")
+	}
+	r.deleteDisk(t, p, slot)
+	scratch := r.keeps(t, p, slot, leastGib)
+	scratch.Request.KeptDisks, scratch.Request.Hardware.Disks[keptNumber-1].Keep = nil, false
+	r.once(t, p, scratch)
+	if r.Cloud.PowerCuts() == before {
+		t.Error("a machine without kept disks was waited for")
+	}
 }
 
 // keptDiskFaults fails each API call of a launch in turn, first with a new disk and then with an existing one.

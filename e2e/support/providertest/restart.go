@@ -17,6 +17,9 @@ func (r *run) restart(t *testing.T, p provider.Provider) {
 	})
 	wants(t, "Restart of an absent machine", p.Restart(t.Context(), "m-"+random(16), ""), provider.NotFound)
 	wants(t, "Restart by another cluster", r.New(t, "t"+random(7)).Restart(t.Context(), id, made.ProviderID), provider.NotFound)
+	if p.Restart(t.Context(), "", made.ProviderID) == nil {
+		t.Error("Restart without a machine id succeeded")
+	}
 	if err := p.Restart(t.Context(), id, made.ProviderID); err != nil {
 		t.Fatalf("Restart: %v", err)
 	}

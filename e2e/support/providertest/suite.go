@@ -84,6 +84,9 @@ func (r *run) tests() []test {
 		{HeldDisk, true, r.heldDisk},
 		{DiskSets, true, r.diskSets},
 		{GrownDisk, true, r.grownDisk},
+		{DiskZone, true, r.diskZone},
+		{TwinDisks, true, r.twinDisks},
+		{CleanShutdown, true, r.cleanShutdown},
 		{KeptDiskFaults, c.Fail != nil, r.keptDiskFaults},
 	}
 }

@@ -117,6 +117,7 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 				}
 			},
 			Leftover: c.leftover,
+			Twin:     c.twin,
 			Sent:     c.sentChoice,
 			Restarts: func(machineID string) int { return c.instancesOf(machineID)[0].Reboots },
 			Rules:    c.rules,
@@ -130,6 +131,18 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 			Secrets: []string{wrongSecret, c.Config().SecretAccessKey},
 		},
 	}
+}
+
+func (c *cloud) twin(t *testing.T, cluster string, of *provisionrv1.KeptDisk) string {
+	tags := diskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: of.Slot}, of.Number)
+	out, err := c.client(t).CreateVolume(t.Context(), &ec2.CreateVolumeInput{
+		AvailabilityZone: &of.Zone, Size: new(int32(of.SizeGib)),
+		TagSpecifications: []types.TagSpecification{{ResourceType: types.ResourceTypeVolume, Tags: tags}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return *out.VolumeId
 }
 
 const wrongSecret = "not/the/secret+of+this+key000000000000000"

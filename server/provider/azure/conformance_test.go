@@ -155,6 +155,10 @@ func (w world) controls() providertest.Controls {
 		}
 	}
 	c.Leftover = func(_ *testing.T, cluster, id string) { w.AddBare(nameOf(id), tags(cluster, id), false) }
+	c.Twin = func(_ *testing.T, cluster string, of *provisionrv1.KeptDisk) string {
+		w.AddDisk("restored", disk(provider.KeptDiskTags(&provisionrv1.LaunchRequest{ClusterId: cluster, Slot: of.Slot}, of.Number)))
+		return "restored"
+	}
 	c.PowerOff, c.Stored = func(_ *testing.T, _, id string) { w.PowerOff(nameOf(id)) }, w.Managed
 	c.Restarts = func(id string) int { return w.VMs()[nameOf(id)].Restarts }
 	c.Sent, c.Rules, c.Secrets = w.sent, w.rules, []string{goodToken, badToken}

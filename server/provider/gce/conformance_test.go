@@ -288,6 +288,11 @@ func (h *harness) suite() providertest.Config {
 			Leftover: func(_ *testing.T, cluster, machineID string) {
 				h.AddDisk(zoneA, "pv-"+strings.TrimPrefix(machineID, "m-")+"-0", labelsOf(cluster, machineID))
 			},
+			Twin: func(_ *testing.T, cluster string, of *provisionrv1.KeptDisk) string {
+				name := fmt.Sprint("restored-", of.Number)
+				h.AddDisk(of.Zone, name, map[string]string{provider.TagCluster: cluster, provider.TagSlot: of.Slot, "provisionr-kept-of": "m-1"})
+				return of.Zone + "/" + name
+			},
 			PowerOff: func(_ *testing.T, _, machineID string) { h.PowerOff("pv-" + strings.TrimPrefix(machineID, "m-")) },
 			Stored:   func() int { return len(h.MadeImages()) },
 			Sent:     h.sent, Rules: h.rules, AddRule: h.addRule,

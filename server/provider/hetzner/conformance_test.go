@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -143,6 +144,19 @@ func (c *cloud) controls() providertest.Controls {
 			id := p.NewID()
 			p.Volumes[id] = &schema.Volume{ID: id, Labels: machineLabels(cluster, machine)}
 		})
+	}
+	controls.Twin = func(*testing.T, string, *provisionrv1.KeptDisk) string {
+		var twin schema.Volume
+		c.Do(func(p *project) {
+			twin = *slices.Collect(maps.Values(p.Volumes))[0]
+			twin.ID, twin.Name = p.NewID(), "restored"
+			p.Volumes[twin.ID] = &twin
+		})
+		return idText(twin.ID)
+	}
+	controls.PowerCuts = func() (n int) {
+		c.Do(func(p *project) { n = p.PowerCuts })
+		return n
 	}
 	controls.Sent = func(_ *testing.T, machine string) *provisionrv1.Choice {
 		r := c.created(machine)

@@ -75,7 +75,7 @@ func TestConformance(t *testing.T) {
 		},
 		Without: map[providertest.Case]string{
 			providertest.KeptDisk: noCinder, providertest.HeldDisk: noCinder, providertest.KeptDiskFaults: noCinder,
-			providertest.DiskSets: noCinder, providertest.GrownDisk: noCinder,
+			providertest.DiskSets: noCinder, providertest.GrownDisk: noCinder, providertest.DiskZone: noCinder,
 			providertest.ImageLife: noGuest, providertest.ImageIsolation: noGuest, providertest.ImageFaults: noGuest,
 			providertest.ResolveSpot: "OpenStack has no spot capacity: the wish is refused, or falls back to on-demand where it may",
 		},

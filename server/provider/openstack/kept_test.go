@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -29,7 +28,7 @@ func TestKeptDisks(t *testing.T) {
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "lab", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.88.0.0/24", Managed: true},
 		},
-		Cloud: providertest.Controls{Restarts: c.restarts, Fail: func(_ *testing.T, skip, calls int) {
+		Cloud: providertest.Controls{Restarts: c.restarts, Twin: c.twin, PowerCuts: c.powerCuts, Fail: func(_ *testing.T, skip, calls int) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.skip, c.fail = skip, calls
@@ -177,19 +176,6 @@ func TestDiskZones(t *testing.T) {
 				t.Errorf("kept are %v", all)
 			}
 		})
-	}
-}
-
-// TestTwoOfOneDisk: which of two is the slot's disk, only a person can say.
-func TestTwoOfOneDisk(t *testing.T) {
-	c := newCloud()
-	p := c.provider(t, "c1").(*Provider)
-	for _, id := range []string{"one", "two"} {
-		c.volumes[id] = &cloudVolume{ID: id, Status: "available", Zone: "az1", Size: 1, Metadata: map[string]string{keyCluster: "c1", keySlot: "web-1", keyDisk: "1"}}
-	}
-	_, err := p.Launch(t.Context(), keeping("m-1", keep(1)))
-	if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), "one and two") || len(c.servers)+len(c.ports) > 0 {
-		t.Errorf("%v, %d servers and %d ports", err, len(c.servers), len(c.ports))
 	}
 }
 
