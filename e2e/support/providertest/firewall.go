@@ -169,6 +169,12 @@ func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 	if got, want := plan(kept, added).Lines(), []string{"+ " + added.String(), "- " + removed.String()}; !slices.Equal(got, want) {
 		t.Errorf("two changes are planned as %q, want %q", got, want)
 	}
+	// "All ports" has two spellings, which a plan writes alike.
+	bare, ranged := ruleOf("udp", 0, "10.0.0.0/8"), added
+	ranged.First, ranged.Last = 1, 65535
+	if got := plan(kept, removed, bare, ranged).Add; len(got) != 1 {
+		t.Errorf("one new rule is planned as %q", got)
+	}
 	r.has(t, pool, kept, removed)
 	r.deleteGroup(t, groups, pool)
 }
@@ -188,6 +194,7 @@ func (r *run) firewallDelete(t *testing.T, p provider.Provider) {
 	if _, ok := r.Cloud.Rules(t, r.cluster, pool); !ok {
 		t.Error("a group that a machine uses was deleted")
 	}
+	r.has(t, peer, fromPool("tcp", 3, pool), ruleOf("tcp", 4, "0.0.0.0/0"))
 	r.terminate(t, p, i)
 	r.deleteGroup(t, groups, pool)
 	r.hasGroups(t, groups, peer)

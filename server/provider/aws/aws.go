@@ -48,6 +48,7 @@ type Config struct {
 type Provider struct {
 	driver.Instances[types.Instance]
 	provider.DiskKeeper
+	provider.FirewallGroups
 
 	config  Config
 	log     *slog.Logger
@@ -58,8 +59,6 @@ type Provider struct {
 	notices notices
 	pause   backoff
 	warned  sync.Map // fallback warnings already logged
-	// locks serializes changes to security groups, so that two calls do not create the same group.
-	locks provider.Locks
 
 	mu      sync.Mutex
 	clients *connected
@@ -99,6 +98,7 @@ func New(config Config) (*Provider, error) {
 	}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.api), driver.Disks(p.api)
 	p.Cascades = true
+	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Limits: checkRuleCount, Serial: true, Log: p.log}
 	if p.limiter == nil {
 		p.limiter = NewLimiter(config.CallsPerSecond)
 	}

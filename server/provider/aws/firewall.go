@@ -1,8 +1,8 @@
 package aws
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
@@ -10,233 +10,119 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// EnsureFirewall implements provider.FirewallGroups. New rules are added before old ones are removed, so that traffic allowed by
-// both is not interrupted.
-func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	n, err := api.findNetwork(ctx, f.Network)
-	if err != nil {
-		return err
-	}
-	unlock, err := p.locks.Lock(ctx, "groups")
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	all, err := api.allGroups(ctx, "")
-	if err != nil {
-		return err
-	}
-	all = api.leaveNetworks(ctx, f, n.id, all)
-	groups, parts, ids := primaryGroups(all), overflowGroups(all, f.Pool), map[string]string{}
-	for _, pool := range f.Pools() {
-		group, ok := groups[pool]
-		if !ok {
-			labels := f.Labels
-			if pool != f.Pool {
-				labels = nil // that pool's own EnsureFirewall sets its labels
-			}
-			if group, err = api.createGroup(ctx, n, pool, p.groupTags(pool, labels)); err != nil {
-				return err
-			}
-			groups[pool] = group
-		}
-		ids[pool] = awssdk.ToString(group.GroupId)
-	}
-	own := groups[f.Pool]
-	for _, group := range append([]types.SecurityGroup{own}, parts...) {
-		if err := api.tagGroup(ctx, group, f.Labels); err != nil {
-			return err
-		}
-	}
-	if err := api.ensureEgress(ctx, n, own); err != nil {
-		return err
-	}
-	add, remove, err := changes(f, append([]types.SecurityGroup{own}, parts...), ids)
-	if err != nil {
-		return err
-	}
-	err = api.authorize(ctx, ids[f.Pool], add)
-	full := provider.KindOf(err) == provider.QuotaExceeded
-	if err != nil && !full {
-		return err
-	}
-	removed := 0
-	for group, rules := range remove {
-		if err := api.revoke(ctx, group, rules); err != nil {
-			return err
-		}
-		removed += len(rules)
-	}
-	if full { // the removals may have made room
-		if parts, err = api.spreadRules(ctx, n, f, own, parts, add); err != nil {
-			return err
-		}
-	}
-	if len(add)+removed > 0 {
-		p.log.InfoContext(ctx, "security group changed", "pool", f.Pool, "group", ids[f.Pool], "allowed", len(add), "removed", removed)
-	}
-	return api.joinOverflowGroups(ctx, own, parts)
+type groupRule = driver.GroupRule[rule]
+
+// groupAPI implements driver.GroupAPI. A rule's handle is the ID of its group.
+type groupAPI struct {
+	*connected
+	vpc network
+	// known are the groups that were listed or created.
+	known []types.SecurityGroup
 }
 
-// PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
+func (p *Provider) openGroups(ctx context.Context) (driver.GroupAPI[rule], error) {
 	api, err := p.api(ctx)
-	if err != nil {
-		return plan, err
-	}
-	n, err := api.findNetwork(ctx, f.Network)
-	if err != nil {
-		return plan, err
-	}
-	all, err := api.allGroups(ctx, n.id)
-	if err != nil {
-		return plan, err
-	}
-	if plan.Notes, err = checkRuleCount(f.Rules); err != nil {
-		return plan, err
-	}
-	groups, ids := primaryGroups(all), map[string]string{}
-	for _, pool := range f.Pools() {
-		group, ok := groups[pool]
-		ids[pool] = awssdk.ToString(group.GroupId)
-		if !ok {
-			name := groupName(p.config.ClusterID, pool)
-			plan.Notes = append(plan.Notes, "create security group "+name)
-			ids[pool] = name // the name stands in for the id
-		}
-	}
-	add, remove, err := changes(f, append([]types.SecurityGroup{groups[f.Pool]}, overflowGroups(all, f.Pool)...), ids)
-	if err != nil {
-		return plan, err
-	}
-	for pool, group := range groups {
-		ids[pool] = awssdk.ToString(group.GroupId)
-	}
-	pools := inverted(ids)
-	for _, r := range add {
-		plan.Add = append(plan.Add, r.describe(pools))
-	}
-	for _, r := range slices.SortedFunc(maps.Keys(set(slices.Concat(slices.Collect(maps.Values(remove))...))), compareRules) {
-		plan.Remove = append(plan.Remove, r.describe(pools))
-	}
-	return plan, nil
+	return &groupAPI{connected: api}, err
 }
 
-// defaultRuleQuota is the default quota of inbound rules per group and IP version.
-const defaultRuleQuota = 60
+func (a *groupAPI) Network(ctx context.Context, f provider.Firewall) (_ string, err error) {
+	a.vpc, err = a.findNetwork(ctx, f.Network)
+	return a.vpc.id, err
+}
 
-// changes returns the wanted rules that none of the groups has, and the surplus rules by group id.
-func changes(f provider.Firewall, groups []types.SecurityGroup, ids map[string]string) (add []rule, remove map[string][]rule, err error) {
-	for _, r := range f.Rules {
+func groupOf(g types.SecurityGroup) driver.Group[rule] {
+	id := awssdk.ToString(g.GroupId)
+	return driver.Group[rule]{
+		ID: id, Pool: poolOf(g), Network: awssdk.ToString(g.VpcId), Overflow: tag(g.Tags, provider.TagPool) == "",
+		Rules: driver.GroupRules(rulesOf(g.IpPermissions, awssdk.ToString(g.OwnerId)), id),
+	}
+}
+
+func (a *groupAPI) List(ctx context.Context) (all []driver.Group[rule], err error) {
+	a.known, err = a.allGroups(ctx, "")
+	// If a user has copied a group with its tags, machines are in the last one.
+	for _, g := range slices.Backward(a.known) {
+		all = append(all, groupOf(g))
+	}
+	return all, err
+}
+
+func (a *groupAPI) Create(ctx context.Context, pool string, labels map[string]string) (driver.Group[rule], error) {
+	g, err := a.createGroup(ctx, a.vpc, pool, a.groupTags(pool, labels))
+	a.known = append(a.known, g)
+	return groupOf(g), err
+}
+
+func (*groupAPI) Pack(rules []provider.FirewallRule, ids map[string]string) (all []rule, _ error) {
+	for _, r := range rules {
 		one, err := ruleOf(r, ids)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		add = append(add, one)
+		all = append(all, one)
 	}
-	remove = map[string][]rule{}
-	for _, g := range groups {
-		add, remove[awssdk.ToString(g.GroupId)] = diff(rulesOf(g.IpPermissions, awssdk.ToString(g.OwnerId)), add)
-	}
-	return add, remove, nil
+	return all, nil
 }
 
-// Firewalls implements provider.FirewallGroups.
-func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
+// Write creates overflow groups only if removals cannot make room, because they need a further permission.
+func (a *groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *driver.RuleChange[groupRule]) error {
+	own := poolGroups(a.known, a.vpc.id, f.Pool)
+	for _, group := range own {
+		if err := a.tagGroup(ctx, group, f.Labels); err != nil {
+			return err
+		}
 	}
-	all, err := api.allGroups(ctx, "")
-	if err != nil {
-		return nil, err
+	if err := a.ensureEgress(ctx, a.vpc, own[0]); err != nil {
+		return err
 	}
-	var pools []string
-	for _, g := range all {
-		pools = append(pools, poolOf(g))
+	if len(c.Add)+len(c.Remove) > 0 {
+		a.log.InfoContext(ctx, "changing security group", "pool", f.Pool, "group", id, "allowed", len(c.Add), "removed", len(c.Remove))
 	}
-	slices.Sort(pools)
-	return slices.Compact(pools), nil
+	add := func(rules []groupRule) ([]groupRule, error) { return a.fillGroups(ctx, f.Pool, own, rules) }
+	c.Batched = true
+	err := c.AddAll(add, func(rules []groupRule) error { return a.Remove(ctx, rules) })
+	for provider.KindOf(err) == provider.QuotaExceeded && len(own) < groupsLimit {
+		part, failed := a.createGroup(ctx, a.vpc, f.Pool, a.overflowTags(f.Pool, len(own)+1, f.Labels))
+		if failed != nil {
+			return failed
+		}
+		own = append(own, part)
+		c.Add, err = a.fillGroups(ctx, f.Pool, own[len(own)-1:], c.Add)
+	}
+	unjoined := a.joinOverflowGroups(ctx, own[0], own[1:])
+	if err == nil {
+		err = a.Remove(ctx, c.Remove)
+	}
+	return cmp.Or(err, unjoined)
 }
 
-// DeleteFirewall implements provider.FirewallGroups. A pool that was moved has a group in each of its networks.
-func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
-	unlock, err := p.locks.Lock(ctx, "groups")
-	if err != nil {
-		return err
+func (a *groupAPI) Remove(ctx context.Context, rules []groupRule) error {
+	byGroup := map[string][]rule{}
+	for _, r := range rules {
+		byGroup[r.Handle] = append(byGroup[r.Handle], r.Rule)
 	}
-	defer unlock()
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	all, err := api.allGroups(ctx, "")
-	if err != nil {
-		return err
-	}
-	for _, g := range all {
-		if poolOf(g) != pool {
-			continue
-		}
-		if err := api.deleteGroup(ctx, pool, awssdk.ToString(g.GroupId), all); err != nil {
+	for group, rules := range byGroup {
+		if err := a.revoke(ctx, group, rules); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// leaveNetworks deletes a pool's groups in the networks that it has left, and returns the groups in its own. What is still in use is left
-// to the next call.
-func (p *connected) leaveNetworks(ctx context.Context, f provider.Firewall, vpc string, all []types.SecurityGroup) (here []types.SecurityGroup) {
-	for _, g := range all {
-		if awssdk.ToString(g.VpcId) == vpc {
-			here = append(here, g)
-		} else if poolOf(g) == f.Pool && !f.OtherNetworks {
-			if err := p.deleteGroup(ctx, f.Pool, awssdk.ToString(g.GroupId), all); err != nil {
-				p.log.WarnContext(ctx, "cannot delete a security group in a former network", "pool", f.Pool, "error", err)
-			}
-		}
-	}
-	return here
+func (a *groupAPI) Users(ctx context.Context, id string) (int, error) {
+	users, err := a.interfacesOf(ctx, id)
+	return len(users), a.classify(ctx, "find the machines of security group "+id, err)
 }
 
-// deleteGroup deletes a group that nothing uses, with the rules of our other groups that name it: EC2 refuses to delete a
-// group that a rule names.
-func (p *connected) deleteGroup(ctx context.Context, pool, id string, all []types.SecurityGroup) error {
-	doing := "delete the security group of pool " + pool
-	users, err := p.interfacesOf(ctx, id)
-	if err != nil {
-		return p.classify(ctx, doing, err)
-	}
-	if len(users) > 0 {
-		return provider.Errorf(provider.Unknown, "cannot %s: %s is still used by %d network interfaces", doing, id, len(users))
-	}
-	for _, g := range all {
-		var naming []rule
-		for _, r := range rulesOf(g.IpPermissions, awssdk.ToString(g.OwnerId)) {
-			if r.group == id {
-				naming = append(naming, r)
-			}
-		}
-		if err := p.revoke(ctx, awssdk.ToString(g.GroupId), naming); err != nil {
-			return err
-		}
-	}
-	_, err = p.ec2.DeleteSecurityGroup(ctx, &ec2.DeleteSecurityGroupInput{GroupId: awssdk.String(id)})
-	err = p.classify(ctx, doing, err)
+func (a *groupAPI) Delete(ctx context.Context, id string) error {
+	_, err := a.ec2.DeleteSecurityGroup(ctx, &ec2.DeleteSecurityGroupInput{GroupId: &id})
 	if err == nil {
-		p.log.InfoContext(ctx, "security group deleted", "pool", pool, "group", id)
+		a.log.InfoContext(ctx, "security group deleted", "group", id)
 	}
-	if provider.KindOf(err) == provider.NotFound {
-		return nil
-	}
-	return err
+	return a.classify(ctx, "delete security group "+id, err)
 }
 
 // interfacesOf returns the network interfaces in a group. The error is not classified.

@@ -41,27 +41,14 @@ func poolOf(g types.SecurityGroup) string {
 	return cmp.Or(tag(g.Tags, provider.TagPool), tag(g.Tags, tagMore))
 }
 
-// primaryGroups returns each pool's primary group, which is the one that other pools' rules refer to.
-func primaryGroups(all []types.SecurityGroup) map[string]types.SecurityGroup {
-	byPool := map[string]types.SecurityGroup{}
-	for _, g := range all {
-		if pool := tag(g.Tags, provider.TagPool); pool != "" {
-			byPool[pool] = g
-		}
-	}
-	return byPool
-}
-
 // groupsOf returns the ids of a pool's groups; none if it has none yet.
 func (p *connected) groupsOf(ctx context.Context, vpc, pool string) (ids []string, err error) {
 	if pool == "" {
 		return nil, nil
 	}
 	all, err := p.allGroups(ctx, vpc)
-	if first, ok := primaryGroups(all)[pool]; ok {
-		for _, g := range append([]types.SecurityGroup{first}, overflowGroups(all, pool)...) {
-			ids = append(ids, awssdk.ToString(g.GroupId))
-		}
+	for _, g := range poolGroups(all, vpc, pool) {
+		ids = append(ids, awssdk.ToString(g.GroupId))
 	}
 	return ids, err
 }
@@ -93,7 +80,7 @@ func (p *connected) createGroup(ctx context.Context, n network, pool string, tag
 		switch {
 		case awssdk.ToString(g.GroupName) != name || awssdk.ToString(g.VpcId) != n.id:
 			continue
-		case !p.belongs(g.Tags, "") || poolOf(g) != pool:
+		case !p.belongs(g.Tags, "") || poolOf(g) != pool || tag(g.Tags, provider.TagPool) != tags[provider.TagPool]:
 			return types.SecurityGroup{}, provider.Errorf(provider.Invalid, "there is a security group %s that does not have this cluster's tags: delete or rename it", name)
 		}
 		return g, nil
@@ -165,10 +152,8 @@ func egress(n network) []rule {
 
 // ensureEgress adds outbound rules that were removed by hand, or are missing because the network got IPv6 later.
 func (p *connected) ensureEgress(ctx context.Context, n network, group types.SecurityGroup) error {
-	add, _ := diff(rulesOf(group.IpPermissionsEgress, awssdk.ToString(group.OwnerId)), egress(n))
-	if len(add) == 0 {
-		return nil
-	}
+	present := rulesOf(group.IpPermissionsEgress, awssdk.ToString(group.OwnerId))
+	add := slices.DeleteFunc(egress(n), func(r rule) bool { return slices.Contains(present, r) })
 	return p.changeRules(ctx, "add outbound rules to group "+awssdk.ToString(group.GroupId), add, func(rules []rule) error {
 		_, err := p.ec2.AuthorizeSecurityGroupEgress(ctx, &ec2.AuthorizeSecurityGroupEgressInput{GroupId: group.GroupId, IpPermissions: permissions(rules)})
 		if p.unimplemented(ctx, err, "security groups keep the server's default outbound rules") {

@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // A security group holds 60 rules by default. A pool with more rules gets overflow groups, and its machines join all of them. Rules
@@ -22,42 +23,48 @@ const (
 	// groupsLimit is how many groups an interface may be in, and rulesLimit how many rules they may have together, whatever quota the
 	// account has ("Amazon VPC quotas", Amazon VPC User Guide).
 	groupsLimit, rulesLimit = 5, 1000
+	// defaultRuleQuota is the default quota of inbound rules per group and IP version.
+	defaultRuleQuota = 60
 )
 
-// overflowGroups returns a pool's overflow groups in order.
-func overflowGroups(all []types.SecurityGroup, pool string) []types.SecurityGroup {
-	parts := slices.DeleteFunc(slices.Clone(all), func(g types.SecurityGroup) bool { return tag(g.Tags, tagMore) != pool })
+// poolGroups returns a pool's primary group in a network and then its overflow groups, or none if there is no primary one.
+func poolGroups(all []types.SecurityGroup, vpc, pool string) []types.SecurityGroup {
+	var primary, parts []types.SecurityGroup
+	for _, g := range all {
+		switch {
+		case awssdk.ToString(g.VpcId) != vpc:
+		case tag(g.Tags, provider.TagPool) == pool:
+			primary = []types.SecurityGroup{g}
+		case tag(g.Tags, tagMore) == pool:
+			parts = append(parts, g)
+		}
+	}
+	if primary == nil {
+		return nil
+	}
 	slices.SortFunc(parts, func(a, b types.SecurityGroup) int {
 		return strings.Compare(awssdk.ToString(a.GroupName), awssdk.ToString(b.GroupName))
 	})
-	return parts
+	return append(primary, parts...)
 }
 
-// spreadRules adds rules to the primary group and then to overflow groups, which it creates as needed.
-func (p *connected) spreadRules(ctx context.Context, n network, f provider.Firewall, first types.SecurityGroup, parts []types.SecurityGroup, rules []rule) ([]types.SecurityGroup, error) {
-	rest, err := p.fillGroup(ctx, awssdk.ToString(first.GroupId), rules)
-	for i := 0; err == nil && len(rest) > 0; i++ {
-		if i == len(parts) {
-			if i+1 == groupsLimit {
-				return parts, provider.Errorf(provider.QuotaExceeded, "%d rules of pool %s do not fit in %d security groups: allow fewer ranges, or have the quota "+
-					"of rules per security group raised", len(rest), f.Pool, groupsLimit)
-			}
-			part, err := p.createGroup(ctx, n, f.Pool, p.overflowTags(f.Pool, i+2, f.Labels))
-			if err != nil {
-				return parts, err
-			}
-			parts = append(parts, part)
-		}
-		rest, err = p.fillGroup(ctx, awssdk.ToString(parts[i].GroupId), rest)
+// fillGroups adds rules to one group after the other. It returns QuotaExceeded with those that do not fit.
+func (p *connected) fillGroups(ctx context.Context, pool string, all []types.SecurityGroup, add []groupRule) (_ []groupRule, err error) {
+	var rules []rule
+	for _, r := range add {
+		rules = append(rules, r.Rule)
 	}
-	return parts, err
+	for _, g := range all {
+		if rules, err = p.fillGroup(ctx, awssdk.ToString(g.GroupId), rules); err != nil || len(rules) == 0 {
+			return nil, err
+		}
+	}
+	return driver.GroupRules(rules, ""), provider.Errorf(provider.QuotaExceeded, "%d rules of pool %s do not fit in %d security groups: "+
+		"allow fewer ranges, or have the quota of rules per security group raised", len(rules), pool, groupsLimit)
 }
 
 // fillGroup adds as many rules as fit in a group and returns the rest. It bisects, because the API does not report the quota.
 func (p *connected) fillGroup(ctx context.Context, group string, rules []rule) (rest []rule, err error) {
-	if len(rules) == 0 {
-		return nil, nil
-	}
 	err = p.authorize(ctx, group, rules)
 	switch {
 	case provider.KindOf(err) != provider.QuotaExceeded:

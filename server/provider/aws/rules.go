@@ -3,7 +3,6 @@ package aws
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -152,40 +151,13 @@ func permissions(rules []rule) []types.IpPermission {
 	return all
 }
 
-// diff returns the rules to add and remove to turn have into want, sorted.
-func diff(have, want []rule) (add, remove []rule) {
-	had, wanted := set(have), set(want)
-	for r := range wanted {
-		if !had[r] {
-			add = append(add, r)
-		}
-	}
-	for r := range had {
-		if !wanted[r] {
-			remove = append(remove, r)
-		}
-	}
-	slices.SortFunc(add, compareRules)
-	slices.SortFunc(remove, compareRules)
-	return add, remove
-}
+func (r rule) Source() string { return r.group }
 
-func set(rules []rule) map[rule]bool {
-	all := make(map[rule]bool, len(rules))
-	for _, r := range rules {
-		all[r] = true
-	}
-	return all
-}
+func (r rule) Overlaps(o rule) bool { return r.traffic().Overlaps(o.traffic()) }
 
-func compareRules(a, b rule) int {
-	return cmp.Or(cmp.Compare(a.protocol, b.protocol), cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to), cmp.Compare(a.cidr, b.cidr),
-		cmp.Compare(a.group, b.group), cmp.Compare(a.owner, b.owner), cmp.Compare(a.list, b.list))
-}
-
-// describe formats the rule like provider.FirewallRule. pools maps group ids to pool names.
-func (r rule) describe(pools map[string]string) string {
-	out := provider.FirewallRule{Protocol: r.protocol}
+// traffic returns what the rule admits. The ID of a group or prefix list stands for the pool.
+func (r rule) traffic() provider.FirewallRule {
+	out := provider.FirewallRule{Protocol: r.protocol, Pool: cmp.Or(r.group, r.list)}
 	switch r.protocol {
 	case "-1":
 		out.Protocol = "all"
@@ -195,26 +167,17 @@ func (r rule) describe(pools map[string]string) string {
 	if r.from >= 0 && (r.protocol == "tcp" || r.protocol == "udp") {
 		out.First, out.Last = uint16(r.from), uint16(max(0, r.to))
 	}
-	if prefix, err := netip.ParsePrefix(r.cidr); err == nil {
-		out.From = prefix
-		return out.String()
-	}
-	source := cmp.Or(r.group, r.list)
-	if pool := pools[r.group]; r.group != "" && pool != "" {
+	out.From, _ = netip.ParsePrefix(r.cidr) // empty for other sources
+	return out
+}
+
+func (r rule) Text(pools map[string]string) string {
+	out := r.traffic()
+	if pool := pools[r.group]; pool != "" {
 		out.Pool = pool
 		return out.String()
 	}
-	out.Pool = "?"
-	return strings.TrimSuffix(out.String(), "pool ?") + source
-}
-
-// inverted swaps keys and values.
-func inverted(m map[string]string) map[string]string {
-	out := make(map[string]string, len(m))
-	for _, key := range slices.Sorted(maps.Keys(m)) {
-		out[m[key]] = key
-	}
-	return out
+	return strings.Replace(out.String(), "from pool ", "from ", 1)
 }
 
 // groupName of a pool: unique in a network, at most 255 characters.

@@ -10,7 +10,6 @@ import (
 	awssdk "github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 	"github.com/google/go-cmp/cmp"
-	"pgregory.net/rapid"
 
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -68,44 +67,6 @@ func TestRulesOf(t *testing.T) {
 	}
 }
 
-// TestDiff: what is had, with what is to be added and without what is to be removed, is what is wanted; nothing else is
-// touched.
-func TestDiff(t *testing.T) {
-	one := rapid.Custom(func(t *rapid.T) rule {
-		r := rule{protocol: rapid.SampledFrom([]string{"tcp", "udp"}).Draw(t, "protocol"), from: rapid.Int32Range(1, 4).Draw(t, "from")}
-		r.to = r.from
-		if rapid.Bool().Draw(t, "grouped") {
-			r.group = rapid.SampledFrom([]string{"sg-1", "sg-2"}).Draw(t, "group")
-		} else {
-			r.cidr = rapid.SampledFrom([]string{"10.0.0.0/8", "::/0"}).Draw(t, "cidr")
-		}
-		return r
-	})
-	rapid.Check(t, func(t *rapid.T) {
-		have, want := rapid.SliceOfN(one, 0, 12).Draw(t, "have"), rapid.SliceOfN(one, 0, 12).Draw(t, "want")
-		add, remove := diff(have, want)
-		got := set(have)
-		for _, r := range remove {
-			if !got[r] {
-				t.Fatalf("%+v is removed and was not there", r)
-			}
-			delete(got, r)
-		}
-		for _, r := range add {
-			if got[r] {
-				t.Fatalf("%+v is added and was there", r)
-			}
-			got[r] = true
-		}
-		if d := cmp.Diff(set(want), got, cmp.AllowUnexported(rule{})); d != "" {
-			t.Fatal(d)
-		}
-		if again, _ := diff(have, want); !slices.Equal(add, again) {
-			t.Fatalf("the order changes: %v, %v", add, again)
-		}
-	})
-}
-
 func TestDescribe(t *testing.T) {
 	pools := map[string]string{"sg-1": "zk"}
 	for _, test := range []struct {
@@ -118,7 +79,7 @@ func TestDescribe(t *testing.T) {
 		{rule{protocol: "tcp", from: 1, to: 9, group: "sg-9"}, "allow tcp 1-9 from sg-9"},
 		{rule{protocol: "tcp", from: 1, to: 9, list: "pl-9"}, "allow tcp 1-9 from pl-9"},
 	} {
-		if got := test.r.describe(pools); got != test.want {
+		if got := test.r.Text(pools); got != test.want {
 			t.Errorf("got %q, want %q", got, test.want)
 		}
 	}
@@ -183,5 +144,23 @@ func TestMoreRulesThanAGroupTakes(t *testing.T) {
 	}
 	if err := p.DeleteFirewall(t.Context(), "zk"); err != nil || len(rules()) > 0 {
 		t.Errorf("%d rules are left: %v", len(rules()), err)
+	}
+}
+
+func TestRuleStaysWhileItsReplacementDoesNotFit(t *testing.T) {
+	c := startCloud(t, ec2test.Config{})
+	c.Enforce(ec2test.Documented(t, "large-firewalls"))
+	p := c.provider(t, "c1", nil)
+	old := provider.FirewallRule{Protocol: "udp", First: 53, Last: 53, From: netip.MustParsePrefix("10.0.0.0/8")}
+	f := provider.Firewall{ClusterID: "c1", Pool: "zk", Rules: append(narrow(299), old)}
+	if err := p.EnsureFirewall(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	f.Rules = append(narrow(300), provider.FirewallRule{Protocol: "udp", First: 53, Last: 54, From: old.From})
+	if err := p.EnsureFirewall(t.Context(), f); provider.KindOf(err) != provider.QuotaExceeded {
+		t.Errorf("got %v, want QuotaExceeded", err)
+	}
+	if plan, err := p.PlanFirewall(t.Context(), f); err != nil || !slices.Contains(plan.Remove, old.String()) {
+		t.Errorf("port 53 was closed: %q, %v", plan.Lines(), err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // filter returns a pool's network security group, or nil.
@@ -106,17 +107,13 @@ func rulesOf(g *armnetwork.SecurityGroup) []*armnetwork.SecurityRule {
 
 // difference returns the step from one list of rules to another.
 func (p *Provider) difference(old, wanted []*armnetwork.SecurityRule) provider.FirewallPlan {
-	only := func(in, not []*armnetwork.SecurityRule) []string {
-		texts := map[string]bool{}
-		for _, r := range vals(in) {
-			texts[p.ruleText(val(r.Properties))] = true
+	texts := func(rules []*armnetwork.SecurityRule) (all []string) {
+		for _, r := range vals(rules) {
+			all = append(all, p.ruleText(val(r.Properties)))
 		}
-		for _, r := range vals(not) {
-			delete(texts, p.ruleText(val(r.Properties)))
-		}
-		return slices.Sorted(maps.Keys(texts))
+		return all
 	}
-	return provider.FirewallPlan{Add: only(wanted, old), Remove: only(old, wanted)}
+	return driver.PlanRules(texts(old), texts(wanted))
 }
 
 // PlanFirewall implements provider.FirewallGroups.

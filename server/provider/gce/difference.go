@@ -16,8 +16,7 @@ import (
 // Example: a rule for port 80 has the ranges A and B, one for 80 and 443 has C and D. B is to get port 443 as well, and D nothing. The
 // second rule is widened to B, C and D. Only then is the first narrowed to A, and the second to B and C.
 type difference struct {
-	widen, insert, patch, narrow []*compute.Firewall
-	remove                       []string
+	widen, insert, patch, narrow, remove []*compute.Firewall
 	// was has the group's rules by name.
 	was map[string]*compute.Firewall
 }
@@ -62,7 +61,7 @@ func (p *Provider) difference(f provider.Firewall, all []*compute.Firewall) diff
 		taken[w.Name] = w
 		d.insert = append(d.insert, w)
 	}
-	d.remove = slices.Sorted(maps.Keys(left))
+	d.remove = slices.SortedFunc(maps.Values(left), func(a, b *compute.Firewall) int { return strings.Compare(a.Name, b.Name) })
 	return d
 }
 
@@ -93,10 +92,8 @@ func (p *Provider) intactRanges(x *compute.Firewall) bool {
 	return same(x, plain)
 }
 
-// standsIn reports whether an existing rule lets in some of what a rule that is still to be inserted will.
-func (d *difference) standsIn(name string) bool {
-	old := rulesOf(d.was[name], nil)
-	return slices.ContainsFunc(d.insert, func(x *compute.Firewall) bool {
-		return slices.ContainsFunc(rulesOf(x, nil), func(r provider.FirewallRule) bool { return slices.ContainsFunc(old, r.Overlaps) })
-	})
+// overlap reports whether some packet may match both rules.
+func overlap(a, b *compute.Firewall) bool {
+	others := rulesOf(b, nil)
+	return slices.ContainsFunc(rulesOf(a, nil), func(r provider.FirewallRule) bool { return slices.ContainsFunc(others, r.Overlaps) })
 }

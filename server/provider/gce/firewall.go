@@ -10,13 +10,11 @@ import (
 	"google.golang.org/api/compute/v1"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // change lists the firewall rules to insert, patch and remove.
-type change struct {
-	insert, patch []*compute.Firewall
-	remove        []string
-}
+type change struct{ insert, patch, remove []*compute.Firewall }
 
 // EnsureFirewall implements provider.FirewallGroups. A source pool that has no group yet gets its deny rules.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
@@ -32,20 +30,22 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	if err := p.apply(ctx, api, project, change{patch: d.widen}); err != nil {
 		return err
 	}
-	refused := p.apply(ctx, api, project, change{insert: d.insert})
-	if provider.KindOf(refused) == provider.QuotaExceeded {
-		refused = p.makeRoom(ctx, api, project, &d)
+	insert := func(rules []*compute.Firewall) ([]*compute.Firewall, error) {
+		return p.attempt(ctx, api, project, change{insert: rules})
 	}
+	remove := func(rules []*compute.Firewall) error { return p.apply(ctx, api, project, change{remove: rules}) }
+	c := driver.RuleChange[*compute.Firewall]{Add: d.insert, Remove: d.remove, Overlap: overlap, Batched: true}
+	refused := c.AddAll(insert, remove)
 	if refused != nil && provider.KindOf(refused) != provider.QuotaExceeded {
 		return refused
 	}
 	if refused != nil {
 		// Close what is no longer wanted, but nothing whose replacement is missing.
-		standsIn := func(x *compute.Firewall) bool { return d.standsIn(x.Name) }
-		d.patch, d.narrow, d.remove = slices.DeleteFunc(d.patch, standsIn), slices.DeleteFunc(d.narrow, standsIn), nil
+		standsIn := func(x *compute.Firewall) bool { return c.StandsIn(d.was[x.Name]) }
+		d.patch, d.narrow, c.Remove = slices.DeleteFunc(d.patch, standsIn), slices.DeleteFunc(d.narrow, standsIn), nil
 	}
 	if err = p.apply(ctx, api, project, change{patch: d.patch}); err == nil {
-		err = p.apply(ctx, api, project, change{patch: d.narrow, remove: d.remove})
+		err = p.apply(ctx, api, project, change{patch: d.narrow, remove: c.Remove})
 	}
 	if refused == nil && err == nil && !f.OtherNetworks {
 		p.leaveNetworks(ctx, api, project, f.Pool, elsewhere)
@@ -83,7 +83,7 @@ func (p *Provider) leaveNetworks(ctx context.Context, api *compute.Service, proj
 		var c change
 		for _, x := range rules {
 			if d, ours := p.parseDescription(x); ours && d.pool == pool {
-				c.remove = append(c.remove, x.Name)
+				c.remove = append(c.remove, x)
 			}
 		}
 		if err = cmp.Or(err, p.apply(ctx, api, other, c)); err != nil {
@@ -91,24 +91,6 @@ func (p *Provider) leaveNetworks(ctx context.Context, api *compute.Service, proj
 		}
 		return true
 	})
-}
-
-// makeRoom removes old rules early and inserts the new ones again. A rule that stands in for a new one is removed only if nothing else
-// helps and that is sure to, since its traffic is interrupted in between.
-func (p *Provider) makeRoom(ctx context.Context, api *compute.Service, project string, d *difference) (err error) {
-	retry := func(remove []string) error {
-		d.remove = slices.DeleteFunc(d.remove, func(name string) bool { return slices.Contains(remove, name) })
-		if err := p.apply(ctx, api, project, change{remove: remove}); err != nil {
-			return provider.Uncertain(err)
-		}
-		return p.apply(ctx, api, project, change{insert: d.insert})
-	}
-	enough := len(d.remove) >= len(d.insert)
-	err = retry(slices.DeleteFunc(slices.Clone(d.remove), d.standsIn))
-	if provider.KindOf(err) == provider.QuotaExceeded && enough && len(d.remove) > 0 {
-		err = retry(slices.Clone(d.remove))
-	}
-	return err
 }
 
 // sourceDenials returns the deny rules of the source pools that have no group yet.
@@ -133,26 +115,17 @@ func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan 
 	for _, pool := range f.Pools() {
 		pools[tag(p.cluster, pool)] = pool
 	}
-	var has []provider.FirewallRule
+	var has []string
 	for _, x := range p.groupOf(f.Pool, all) {
-		has = append(has, rulesOf(x, pools)...)
+		has = append(has, namesOf(rulesOf(x, pools), provider.FirewallRule.String)...)
 	}
-	for _, r := range f.Rules {
-		if !slices.Contains(has, normal(r)) {
-			plan.Add = append(plan.Add, r.String())
-		}
-	}
-	for _, r := range has {
-		if !slices.ContainsFunc(f.Rules, func(x provider.FirewallRule) bool { return normal(x) == r }) {
-			plan.Remove = append(plan.Remove, r.String())
-		}
-	}
+	plan = driver.PlanRules(has, namesOf(f.Rules, func(r provider.FirewallRule) string { return normal(r).String() }))
 	// Changes to rules that allow nothing, such as deny rules, are named. So are all others if the allowed traffic stays the same, except
 	// that ranges come to share a rule, which is nobody's doing.
 	d, byName := p.difference(f, all), !plan.Differs()
-	for _, name := range d.remove {
-		if x := d.was[name]; byName && !p.intactRanges(x) || len(rulesOf(x, pools)) == 0 {
-			plan.Remove = append(plan.Remove, "firewall rule "+name)
+	for _, x := range d.remove {
+		if byName && !p.intactRanges(x) || len(rulesOf(x, pools)) == 0 {
+			plan.Remove = append(plan.Remove, "firewall rule "+x.Name)
 		}
 	}
 	if byName {
@@ -211,19 +184,17 @@ func (p *Provider) deleteIn(ctx context.Context, project, pool string) error {
 		d, ours := p.parseDescription(x)
 		// Rules that users added for the tag are deleted too, except in a shared network's host project.
 		if slices.Contains(own, x) && (ours || project == p.project) || ours && d.from == poolSource+pool {
-			c.remove = append(c.remove, x.Name)
+			c.remove = append(c.remove, x)
 		}
 	}
 	if len(own) == 0 {
 		return p.apply(ctx, api, project, c)
 	}
-	for i, err := range p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")") {
-		if err != nil {
-			return err
-		}
-		if i.Labels[poolLabel] == labelValue(pool) {
-			return provider.Errorf(provider.Unknown, "gce: the firewall group of pool %s is used by instance %s", pool, i.Name)
-		}
+	switch users, err := p.machinesOf(ctx, api, pool); {
+	case err != nil:
+		return err
+	case users > 0:
+		return provider.Errorf(provider.Unknown, "gce: the firewall group of pool %s is used by %d instances", pool, users)
 	}
 	return p.apply(ctx, api, project, c)
 }
@@ -304,6 +275,12 @@ func (p *Provider) groupOf(pool string, all []*compute.Firewall) []*compute.Fire
 
 // apply asks for all changes, then waits for all of them.
 func (p *Provider) apply(ctx context.Context, api *compute.Service, project string, c change) error {
+	_, err := p.attempt(ctx, api, project, c)
+	return err
+}
+
+// attempt is apply, and also returns the rules that it could not insert or patch.
+func (p *Provider) attempt(ctx context.Context, api *compute.Service, project string, c change) (rest []*compute.Firewall, _ error) {
 	type asked struct {
 		verb   string
 		o      *compute.Operation
@@ -311,16 +288,21 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, project stri
 	}
 	var at []asked
 	var failed []error
+	ended := func(wanted *compute.Firewall, err error) {
+		if failed = append(failed, err); err != nil && wanted != nil {
+			rest = append(rest, wanted)
+		}
+	}
 	ask := func(verb, name string, wanted *compute.Firewall, o *compute.Operation, err error) {
 		verb += " firewall rule " + name
 		switch {
 		case err == nil:
 			at = append(at, asked{verb, o, wanted})
 		case conflict(err) && wanted != nil:
-			failed = append(failed, p.takeOver(ctx, api, project, wanted))
+			ended(wanted, p.takeOver(ctx, api, project, wanted))
 		case absent(err, name) && wanted == nil:
 		default:
-			failed = append(failed, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
+			ended(wanted, provider.InvalidIfMissing(p.explainSharedNetwork(project, p.classify(verb, err))))
 		}
 	}
 	for _, x := range c.insert {
@@ -331,22 +313,22 @@ func (p *Provider) apply(ctx context.Context, api *compute.Service, project stri
 		o, err := p.patch(ctx, api, project, x)
 		ask("patch", x.Name, x, o, err)
 	}
-	for _, name := range c.remove {
-		o, err := api.Firewalls.Delete(project, name).Context(ctx).Do()
-		ask("delete", name, nil, o, err)
+	for _, x := range c.remove {
+		o, err := api.Firewalls.Delete(project, x.Name).Context(ctx).Do()
+		ask("delete", x.Name, nil, o, err)
 	}
 	for _, a := range at {
 		o, err := p.awaitOperation(ctx, api, a.verb, "", a.o)
 		switch {
 		case err != nil:
-			failed = append(failed, err)
+			ended(a.wanted, err)
 		case alreadyExists(o) && a.wanted != nil:
-			failed = append(failed, p.takeOver(ctx, api, project, a.wanted))
+			ended(a.wanted, p.takeOver(ctx, api, project, a.wanted))
 		default:
-			failed = append(failed, provider.InvalidIfMissing(operationError(a.verb, o)))
+			ended(a.wanted, provider.InvalidIfMissing(operationError(a.verb, o)))
 		}
 	}
-	return joinErrors(failed)
+	return rest, joinErrors(failed)
 }
 
 // patch updates a rule, or recreates it if the server cannot patch. Empty sources are sent explicitly, because a patch keeps

@@ -9,6 +9,7 @@ import (
 	"github.com/hetznercloud/hcloud-go/v2/hcloud/schema"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // firewalls returns the firewall of a pool, or those of all for "".
@@ -16,57 +17,46 @@ func (p *Provider) firewalls(ctx context.Context, pool string) ([]schema.Firewal
 	return owned(ctx, p, "firewalls", labels{provider.TagPool: pool}, func(f schema.Firewall) (int64, labels) { return f.ID, f.Labels })
 }
 
-// compare returns the rules that a pool's firewall should have, the firewall or nil, and the difference.
-func (p *Provider) compare(
-	ctx context.Context, f provider.Firewall,
-) ([]schema.FirewallRuleRequest, *schema.Firewall, provider.FirewallPlan, error) {
+// PlanFirewall implements provider.FirewallGroups.
+func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, _ error) {
 	wanted, notes := expressible(f.Rules)
-	plan := provider.FirewallPlan{Notes: notes}
-	rules, err := pack(wanted)
-	if err != nil {
-		return nil, nil, plan, err
+	if _, err := pack(wanted); err != nil {
+		return plan, err
 	}
 	all, err := p.firewalls(ctx, f.Pool)
 	if err != nil {
-		return nil, nil, plan, err
+		return plan, err
 	}
-	var existing *schema.Firewall
-	var has []string
-	if len(all) > 0 {
-		existing, has = &all[0], describe(all[0].Rules)
-	} else {
-		plan.Notes = append(plan.Notes, "firewall "+p.firewallName(f.Pool)+" is created; it filters only public addresses")
+	if len(all) == 0 {
+		notes = append(notes, "firewall "+p.firewallName(f.Pool)+" is created; it filters only public addresses")
+		return provider.FirewallPlan{Add: texts(wanted), Notes: notes}, nil
 	}
-	wants := texts(wanted)
-	plan.Add, plan.Remove = without(wants, has), without(has, wants)
-	return rules, existing, plan, nil
-}
-
-func without(list, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(list), func(text string) bool { return slices.Contains(others, text) })
-}
-
-// PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
-	_, _, plan, err := p.compare(ctx, f)
-	return plan, err
+	plan = driver.PlanRules(describe(all[0].Rules), texts(wanted))
+	plan.Notes = notes
+	return plan, nil
 }
 
 // EnsureFirewall implements provider.FirewallGroups. No rule names another pool's firewall, so it creates only the pool's own.
 func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	defer p.firewallEdits.Add(1)
-	rules, existing, plan, err := p.compare(ctx, f)
+	set, _ := expressible(f.Rules)
+	rules, err := pack(set)
+	if err != nil {
+		return err
+	}
+	all, err := p.firewalls(ctx, f.Pool)
 	if err != nil {
 		return err
 	}
 	tags := usersLabels(f.Labels)
 	tags[provider.TagPool] = f.Pool
 	wanted := p.labelsOf(tags)
-	if existing == nil {
+	if len(all) == 0 {
 		return p.act(ctx, "/firewalls", schema.FirewallCreateRequest{Name: p.firewallName(f.Pool), Labels: wanted, Rules: rules})
 	}
+	existing := all[0]
 	path := pathOf("firewalls", existing.ID)
-	if plan.Differs() {
+	if driver.PlanRules(describe(existing.Rules), texts(set)).Differs() {
 		if err := p.act(ctx, path+"/actions/set_rules", schema.FirewallActionSetRulesRequest{Rules: rules}); err != nil {
 			return err
 		}

@@ -3,9 +3,6 @@ package openstack
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -16,13 +13,14 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/networking/v2/ports"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // groupName is the name of a pool's security group.
 func (p *Provider) groupName(pool string) string { return "provisionr-" + p.cluster + "-" + pool }
 
-// allGroups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
-func (p *Provider) allGroups(ctx context.Context, s *session) (map[string][]groups.SecGroup, error) {
+// groups lists the cluster's groups by pool, oldest first. Concurrent creation can leave a pool with several.
+func (p *Provider) groups(ctx context.Context, s *session) (map[string][]groups.SecGroup, error) {
 	all, err := pages(ctx, groups.List(s.network, groups.ListOpts{Description: p.clusterDescription(), Limit: listPage}), groups.ExtractGroups)
 	if err != nil {
 		return nil, fail(err, "listing security groups")
@@ -37,16 +35,6 @@ func (p *Provider) allGroups(ctx context.Context, s *session) (map[string][]grou
 		}
 	}
 	return found, nil
-}
-
-// groups returns the cluster's group of each pool: the oldest, on which all callers agree.
-func (p *Provider) groups(ctx context.Context, s *session) (map[string]groups.SecGroup, error) {
-	all, err := p.allGroups(ctx, s)
-	found := map[string]groups.SecGroup{}
-	for pool, some := range all {
-		found[pool] = some[0]
-	}
-	return found, err
 }
 
 // extraGroups finds the project's additional security groups for machines, by id, name or tag.
@@ -73,65 +61,94 @@ func (p *Provider) extraGroups(ctx context.Context, s *session, names []string) 
 	return slices.Compact(ids), nil
 }
 
-// EnsureFirewall implements provider.FirewallGroups. As far as the quota allows, new rules are added before old ones are removed, so that
-// traffic allowed by both is not interrupted.
-func (p *Provider) EnsureFirewall(ctx context.Context, firewall provider.Firewall) error {
-	s, err := p.open(ctx)
-	if err != nil {
-		return err
-	}
-	there, err := p.groups(ctx, s)
-	if err != nil {
-		return err
-	}
-	for _, pool := range firewall.Pools() {
-		if _, ok := there[pool]; ok {
-			continue
-		}
-		if there[pool], err = p.makeGroup(ctx, s, pool); err != nil {
-			return err
-		}
-	}
-	group := there[firewall.Pool]
-	p.tagGroup(ctx, s, firewall, group)
-	missing, extra := difference(wanted(firewall.Rules, func(pool string) string { return there[pool].ID }), group.Rules)
-	return p.replaceRules(ctx, s, group, missing, extra)
+type groupRule = driver.GroupRule[rule]
+
+// groupAPI implements driver.GroupAPI. A rule's handle is its ID.
+type groupAPI struct {
+	p *Provider
+	s *session
+	// tags are those of the groups that were listed or created, by ID.
+	tags map[string][]string
 }
 
-// replaceRules adds the missing rules to a group, and then deletes the extra ones. At the quota it deletes one for each that it adds,
-// beginning with those whose traffic is no longer wanted. It deletes none that stands in for a rule which will not fit.
-func (p *Provider) replaceRules(ctx context.Context, s *session, group groups.SecGroup, missing []rule, extra []rules.SecGroupRule) error {
-	remove := func(r rules.SecGroupRule) error {
-		return ignoreMissing(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name)
+func (p *Provider) openGroups(ctx context.Context) (driver.GroupAPI[rule], error) {
+	s, err := p.open(ctx)
+	return groupAPI{p, s, map[string][]string{}}, err
+}
+
+func (groupAPI) Network(context.Context, provider.Firewall) (string, error) { return "", nil }
+
+func (a groupAPI) groupOf(pool string, g groups.SecGroup) driver.Group[rule] {
+	a.tags[g.ID] = g.Tags
+	group := driver.Group[rule]{ID: g.ID, Pool: pool}
+	for _, r := range g.Rules {
+		group.Rules = append(group.Rules, groupRule{Rule: ruleOf(r), Handle: r.ID})
 	}
-	for len(missing) > 0 {
-		_, err := rules.Create(ctx, s.network, missing[0].body(group.ID)).Extract()
-		if err == nil || neutronType(err) == "SecurityGroupRuleExists" {
-			missing = missing[1:]
-			continue
+	return group
+}
+
+func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], _ error) {
+	found, err := a.p.groups(ctx, a.s)
+	for pool, some := range found {
+		for _, g := range some {
+			all = append(all, a.groupOf(pool, g))
 		}
-		if err = fail(err, "adding a rule to group "+group.Name); provider.KindOf(err) != provider.QuotaExceeded {
-			return provider.InvalidIfMissing(err)
-		}
-		spare := slices.IndexFunc(extra, func(r rules.SecGroupRule) bool { return !slices.ContainsFunc(missing, ruleOf(r).overlaps) })
-		if spare < 0 && len(extra) < len(missing) {
-			return provider.Errorf(provider.QuotaExceeded, "%w; raise the quota security_group_rule by %d", err, len(missing)-len(extra))
-		}
-		if spare < 0 {
-			// The rule that this one replaces is closed for the shortest time.
-			spare = max(0, slices.IndexFunc(extra, func(r rules.SecGroupRule) bool { return ruleOf(r).overlaps(missing[0]) }))
-		}
-		if err := remove(extra[spare]); err != nil {
-			return err
-		}
-		extra = slices.Delete(extra, spare, spare+1)
 	}
+	return all, err
+}
+
+func (a groupAPI) Create(ctx context.Context, pool string, _ map[string]string) (driver.Group[rule], error) {
+	g, err := a.p.makeGroup(ctx, a.s, pool)
+	return a.groupOf(pool, g), err
+}
+
+func (groupAPI) Pack(rules []provider.FirewallRule, ids map[string]string) ([]rule, error) {
+	return wanted(rules, func(pool string) string { return ids[pool] }), nil
+}
+
+func (a groupAPI) Write(ctx context.Context, f provider.Firewall, id string, c *driver.RuleChange[groupRule]) error {
+	tags := append([]string{tag(keyCluster, a.p.cluster), tag(keyPool, f.Pool)}, labelTags(f.Labels)...)
+	if !containsAll(a.tags[id], tags) {
+		tags = append(tags, a.tags[id]...)
+		slices.Sort(tags)
+		a.p.setTags(ctx, a.s, "security-groups", id, slices.Compact(tags))
+	}
+	add := func(missing []groupRule) ([]groupRule, error) {
+		for i, r := range missing {
+			_, err := rules.Create(ctx, a.s.network, r.Rule.body(id)).Extract()
+			if err != nil && neutronType(err) != "SecurityGroupRuleExists" {
+				return missing[i:], provider.InvalidIfMissing(fail(err, "adding a rule to group "+a.p.groupName(f.Pool)))
+			}
+		}
+		return nil, nil
+	}
+	err := c.Apply(add, func(extra []groupRule) error { return a.Remove(ctx, extra) })
+	if provider.KindOf(err) == provider.QuotaExceeded {
+		return provider.Errorf(provider.QuotaExceeded, "%w; raise the quota security_group_rule by %d", err, len(c.Add)-len(c.Remove))
+	}
+	return err
+}
+
+func (a groupAPI) Remove(ctx context.Context, extra []groupRule) error {
 	for _, r := range extra {
-		if err := remove(r); err != nil {
+		if err := ignoreMissing(rules.Delete(ctx, a.s.network, r.Handle).ExtractErr(), "deleting firewall rule "+r.Handle); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (a groupAPI) Users(ctx context.Context, id string) (int, error) {
+	used, err := pages(ctx, ports.List(a.s.network, ports.ListOpts{SecurityGroups: []string{id}}), ports.ExtractPorts)
+	return len(used), fail(err, "listing the ports of group "+id)
+}
+
+func (a groupAPI) Delete(ctx context.Context, id string) error {
+	err := groups.Delete(ctx, a.s.network, id).ExtractErr()
+	if code(err) == http.StatusConflict {
+		return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by a port", id)
+	}
+	return ignoreMissing(err, "deleting security group "+id)
 }
 
 // makeGroup creates the pool's group. Neutron allows duplicate names, so if an older group turns up it deletes the new one.
@@ -140,7 +157,7 @@ func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (grou
 	if err != nil {
 		return groups.SecGroup{}, fail(err, "creating security group "+p.groupName(pool))
 	}
-	all, err := p.allGroups(ctx, s)
+	all, err := p.groups(ctx, s)
 	if err != nil {
 		return groups.SecGroup{}, err
 	}
@@ -154,135 +171,10 @@ func (p *Provider) makeGroup(ctx context.Context, s *session, pool string) (grou
 	return first, err
 }
 
-// tagGroup gives a pool's group the tags that it lacks.
-func (p *Provider) tagGroup(ctx context.Context, s *session, firewall provider.Firewall, group groups.SecGroup) {
-	wanted := append([]string{tag(keyCluster, p.cluster), tag(keyPool, firewall.Pool)}, labelTags(firewall.Labels)...)
-	if containsAll(group.Tags, wanted) {
-		return
-	}
-	for _, t := range group.Tags {
-		if !slices.Contains(wanted, t) {
-			wanted = append(wanted, t)
-		}
-	}
-	p.setTags(ctx, s, "security-groups", group.ID, wanted)
-}
-
 // setTags sets informational tags on a Neutron resource. It ignores failures, because a cloud may not support tags.
 func (p *Provider) setTags(ctx context.Context, s *session, kind, id string, tags []string) {
 	_, err := attributestags.ReplaceAll(ctx, s.network, kind, id, attributestags.ReplaceAllOpts{Tags: tags}).Extract()
 	if err != nil {
 		p.log.DebugContext(ctx, "cannot set tags", "kind", kind, "id", id, "err", fail(err, "setting tags"))
 	}
-}
-
-// PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, firewall provider.Firewall) (plan provider.FirewallPlan, err error) {
-	s, err := p.open(ctx)
-	if err != nil {
-		return plan, err
-	}
-	there, err := p.groups(ctx, s)
-	if err != nil {
-		return plan, err
-	}
-	for _, pool := range firewall.Pools() {
-		if _, ok := there[pool]; !ok {
-			plan.Notes = append(plan.Notes, "create security group "+p.groupName(pool))
-			// Use a placeholder id: a rule with an empty source group would mean "from anywhere".
-			there[pool] = groups.SecGroup{ID: "new/" + pool}
-		}
-	}
-	pools := p.poolsOf(there)
-	group, rulesThere := there[firewall.Pool], there[firewall.Pool].Rules
-	if strings.HasPrefix(group.ID, "new/") {
-		for _, r := range outbound {
-			rulesThere = append(rulesThere, rules.SecGroupRule{Direction: r.direction, EtherType: r.ether})
-		}
-	}
-	missing, extra := difference(wanted(firewall.Rules, func(pool string) string { return there[pool].ID }), rulesThere)
-	// A rule whose source is a pool appears once per IP version.
-	for _, r := range missing {
-		if text := r.text(pools); !slices.Contains(plan.Add, text) {
-			plan.Add = append(plan.Add, text)
-		}
-	}
-	for _, r := range extra {
-		if text := ruleOf(r).text(pools); !slices.Contains(plan.Remove, text) {
-			plan.Remove = append(plan.Remove, text)
-		}
-	}
-	return plan, nil
-}
-
-// poolsOf names pools by the ids of their groups; any other group has its id as its name.
-func (p *Provider) poolsOf(all map[string]groups.SecGroup) func(string) string {
-	byID := map[string]string{}
-	for pool, group := range all {
-		byID[group.ID] = pool
-	}
-	return func(id string) string { return cmp.Or(byID[id], id) }
-}
-
-// Firewalls returns the pools that have a group.
-func (p *Provider) Firewalls(ctx context.Context) ([]string, error) {
-	s, err := p.open(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all, err := p.allGroups(ctx, s)
-	return slices.Sorted(maps.Keys(all)), err
-}
-
-// DeleteFirewall deletes the pool's groups, after the rules of the cluster's other groups that name them.
-func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
-	s, err := p.open(ctx)
-	if err != nil {
-		return err
-	}
-	all, err := p.allGroups(ctx, s)
-	if err != nil {
-		return err
-	}
-	for _, group := range all[pool] {
-		// Check for users first, so that rules referring to the group survive if it cannot be deleted.
-		used, err := pages(ctx, ports.List(s.network, ports.ListOpts{SecurityGroups: []string{group.ID}}), ports.ExtractPorts)
-		if err != nil {
-			return fail(err, "listing the ports of group "+group.Name)
-		}
-		if len(used) > 0 {
-			return inUse(group.Name, fmt.Sprintf("%d ports", len(used)))
-		}
-		for _, others := range all {
-			for _, other := range others {
-				err = errors.Join(err, p.deleteRulesFrom(ctx, s, other, group.ID))
-			}
-		}
-		if err != nil {
-			return join(err)
-		}
-		err = groups.Delete(ctx, s.network, group.ID).ExtractErr()
-		if code(err) == http.StatusConflict {
-			return inUse(group.Name, "a port")
-		}
-		if err := ignoreMissing(err, "deleting security group "+group.Name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func inUse(group, by string) error {
-	return provider.Errorf(provider.Unknown, "openstack: security group %s is still used by %s", group, by)
-}
-
-// deleteRulesFrom deletes the rules of a group whose source is the named group.
-func (p *Provider) deleteRulesFrom(ctx context.Context, s *session, group groups.SecGroup, named string) error {
-	var failed error
-	for _, r := range group.Rules {
-		if r.RemoteGroupID == named && group.ID != named {
-			failed = errors.Join(failed, ignoreMissing(rules.Delete(ctx, s.network, r.ID).ExtractErr(), "deleting a rule of group "+group.Name))
-		}
-	}
-	return failed
 }

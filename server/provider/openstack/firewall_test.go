@@ -64,3 +64,26 @@ func TestFirewallConvergesAtItsQuota(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupIsPlannedAndDeletedWithTheRulesThatNameIt(t *testing.T) {
+	c := newCloud()
+	open, _ := c.withRules(10)
+	c.on("DELETE /network/v2.0/security-groups/{id}", 204, func(r *http.Request, _ object) any {
+		c.groups = slices.DeleteFunc(c.groups, func(g object) bool { return g["id"] == r.PathValue("id") })
+		return nil
+	})
+	p := c.provider(t, "c1").(*Provider)
+	f := provider.Firewall{Pool: "db", Rules: []provider.FirewallRule{{Protocol: "tcp", First: 80, Last: 80, Pool: "db"}}}
+	want := []string{"create the group of pool db", "+ allow tcp 80 from pool db"}
+	if plan, err := p.PlanFirewall(t.Context(), f); err != nil || !slices.Equal(plan.Lines(), want) {
+		t.Errorf("got the plan %q, %v; want %q", plan.Lines(), err, want)
+	}
+	c.groups = append(c.groups, object{"id": "h", "name": "provisionr-c1-db", "description": "provisionr-cluster=c1"})
+	f.Pool = "web"
+	if err := p.EnsureFirewall(t.Context(), f); err != nil || len(open()) != 2 {
+		t.Fatalf("got %v, %v; want a rule for each IP version", open(), err)
+	}
+	if err := p.DeleteFirewall(t.Context(), "db"); err != nil || len(open()) > 0 || len(c.groups) != 1 {
+		t.Errorf("got %v, and %v is left", err, c.groups)
+	}
+}

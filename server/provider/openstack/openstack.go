@@ -47,6 +47,7 @@ type Config struct {
 type Provider struct {
 	driver.Instances[*servers.Server]
 	provider.DiskKeeper
+	provider.FirewallGroups
 
 	cluster string
 	spec    *provisionrv1.OpenstackProvider
@@ -98,6 +99,7 @@ func New(config Config) (*Provider, error) {
 		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: minPoll,
 		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}
+	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: outbound}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.connected), driver.Disks(p.connected)
 	return p, nil
 }

@@ -218,8 +218,8 @@ func (p *Provider) resolvePlacement(ctx context.Context, s *session, wish *provi
 	if err != nil {
 		return nil, err
 	}
-	if group, ok := groups[wish.GetPool()]; ok {
-		base.Groups = []string{group.ID}
+	if own := groups[wish.GetPool()]; len(own) > 0 {
+		base.Groups = []string{own[0].ID}
 	}
 	further, err := p.extraGroups(ctx, s, placement.GetFirewallGroups())
 	if err != nil {

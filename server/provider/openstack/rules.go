@@ -56,7 +56,7 @@ func wanted(all []provider.FirewallRule, ids func(pool string) string) []rule {
 			}
 		}
 		for _, ether := range ethers {
-			one := r
+			one := normal(r)
 			one.ether = ether
 			if !slices.Contains(want, one) {
 				want = append(want, one)
@@ -90,21 +90,6 @@ func ruleOf(r rules.SecGroupRule) rule {
 	return normal(one)
 }
 
-// difference returns the wanted rules that are missing, and the existing rules that are not wanted.
-func difference(want []rule, there []rules.SecGroupRule) (missing []rule, extra []rules.SecGroupRule) {
-	missing = slices.Clone(want)
-	for _, r := range there {
-		have := ruleOf(r)
-		i := slices.IndexFunc(missing, func(w rule) bool { return normal(w) == have })
-		if i < 0 {
-			extra = append(extra, r)
-			continue
-		}
-		missing = slices.Delete(missing, i, i+1)
-	}
-	return missing, extra
-}
-
 // normal replaces the full port range by no ports, which is equivalent.
 func normal(r rule) rule {
 	if (r.protocol == "tcp" || r.protocol == "udp") && r.first == 1 && r.last == 65535 {
@@ -113,10 +98,10 @@ func normal(r rule) rule {
 	return r
 }
 
-// overlaps reports whether some packet may match both rules.
-func (r rule) overlaps(o rule) bool {
-	byID := func(group string) string { return group }
-	return r.direction == o.direction && r.ether == o.ether && r.firewall(byID).Overlaps(o.firewall(byID))
+func (r rule) Source() string { return r.group }
+
+func (r rule) Overlaps(o rule) bool {
+	return r.direction == o.direction && r.ether == o.ether && r.firewall(nil).Overlaps(o.firewall(nil))
 }
 
 // body is the request that makes the rule in a group.
@@ -128,8 +113,7 @@ func (r rule) body(groupID string) rules.CreateOpts {
 	}
 }
 
-// text formats the rule like provider.FirewallRule. pools maps group ids to pool names.
-func (r rule) text(pools func(group string) string) string {
+func (r rule) Text(pools map[string]string) string {
 	if r.direction == "egress" {
 		return "allow outbound " + r.ether + strings.TrimRight(" "+r.protocol+" "+r.prefix+r.group, " ")
 	}
@@ -137,7 +121,7 @@ func (r rule) text(pools func(group string) string) string {
 }
 
 // firewall is the inbound rule in provider's form.
-func (r rule) firewall(pools func(group string) string) provider.FirewallRule {
+func (r rule) firewall(pools map[string]string) provider.FirewallRule {
 	f := provider.FirewallRule{Protocol: r.protocol, First: uint16(r.first), Last: uint16(r.last)}
 	switch r.protocol {
 	case "":
@@ -147,7 +131,7 @@ func (r rule) firewall(pools func(group string) string) provider.FirewallRule {
 	}
 	switch {
 	case r.group != "":
-		f.Pool = pools(r.group)
+		f.Pool = cmp.Or(pools[r.group], r.group)
 	case r.prefix != "":
 		f.From, _ = netip.ParsePrefix(r.prefix) // a malformed prefix is shown as invalid
 	case r.ether == "IPv6":

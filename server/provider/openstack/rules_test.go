@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 func from(protocol string, first, last uint16, prefix string) provider.FirewallRule {
@@ -55,24 +56,26 @@ func TestDifference(t *testing.T) {
 		{ID: "group", Direction: "ingress", EtherType: "IPv4", RemoteGroupID: "g2"},
 	}
 	want := wanted([]provider.FirewallRule{from("tcp", 22, 22, "0.0.0.0/0"), from("icmp6", 0, 0, "::/0"), from("udp", 53, 53, "10.0.0.0/8")}, nil)
-	missing, extra := difference(want, there)
-	if diff := cmp.Diff([]rule{{"ingress", "IPv4", "udp", 53, 53, "10.0.0.0/8", ""}}, missing, cmp.AllowUnexported(rule{})); diff != "" {
+	var present []groupRule
+	for _, r := range there {
+		present = append(present, groupRule{Rule: ruleOf(r), Handle: r.ID})
+	}
+	missing, extra := driver.Difference(present, driver.GroupRules(want, ""), func(r groupRule) rule { return r.Rule })
+	dns := groupRule{Rule: rule{"ingress", "IPv4", "udp", 53, 53, "10.0.0.0/8", ""}}
+	if diff := cmp.Diff([]groupRule{dns}, missing, cmp.AllowUnexported(rule{})); diff != "" {
 		t.Error("missing:", diff)
 	}
 	var ids []string
 	for _, r := range extra {
-		ids = append(ids, r.ID)
+		ids = append(ids, r.Handle)
 	}
 	if diff := cmp.Diff([]string{"old", "twice", "group"}, ids); diff != "" {
 		t.Error("extra:", diff)
 	}
-	if missing, extra := difference(outbound, nil); len(missing) != 2 || len(extra) != 0 {
-		t.Errorf("a group whose outbound rules were deleted gets %v", missing)
-	}
 }
 
 func TestText(t *testing.T) {
-	pools := func(id string) string { return map[string]string{"g": "web"}[id] }
+	pools := map[string]string{"g": "web"}
 	for want, r := range map[string]rule{
 		"allow tcp 22 from 0.0.0.0/0":       {"ingress", "IPv4", "tcp", 22, 22, "", ""},
 		"allow udp 1-9 from 10.0.0.0/8":     {"ingress", "IPv4", "udp", 1, 9, "10.0.0.0/8", ""},
@@ -81,7 +84,7 @@ func TestText(t *testing.T) {
 		"allow outbound IPv4":               {"egress", "IPv4", "", 0, 0, "", ""},
 		"allow outbound IPv4 tcp 1.0.0.0/8": {"egress", "IPv4", "tcp", 0, 0, "1.0.0.0/8", ""},
 	} {
-		if got := r.text(pools); got != want {
+		if got := r.Text(pools); got != want {
 			t.Errorf("%+v is %q, want %q", r, got, want)
 		}
 	}
@@ -93,7 +96,7 @@ func TestPackets(t *testing.T) {
 	providertest.Packets(t, "web", func(all []provider.FirewallRule) (rules []provider.FirewallRule) {
 		for _, r := range wanted(all, same) {
 			if r.direction == "ingress" {
-				rules = append(rules, r.firewall(same))
+				rules = append(rules, r.firewall(nil))
 			}
 		}
 		return rules

@@ -10,6 +10,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Cloud is an account with the machines of any number of clusters. Set its fields before use; all methods may be called
@@ -236,5 +237,7 @@ func (c *Cloud) Provider(cluster string) *Provider {
 	if c.limiter == nil {
 		c.limiter = provider.NewLimiter(provider.Bucket{Size: 1, Rate: c.CallsPerSecond}, c.Limits)
 	}
-	return &Provider{cloud: c, cluster: cluster, limiter: c.limiter}
+	p := &Provider{cloud: c, cluster: cluster, limiter: c.limiter}
+	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups}
+	return p
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 type groupKey struct{ cluster, pool string }
@@ -54,149 +55,120 @@ func (c *Cloud) Rules(cluster, pool string) (rules []provider.FirewallRule, ok b
 func (c *Cloud) AddRule(cluster, pool string, rule provider.FirewallRule) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.ensureGroup(groupKey{cluster, pool})
-	g.rules = append(g.rules, rule)
+	c.ensureGroup(groupKey{cluster, pool}).add(rule)
 }
 
-// change is the difference between a group's current and desired state.
-type change struct {
-	create      []string
-	add, remove []provider.FirewallRule
+func (g *group) add(rule provider.FirewallRule) {
+	if !slices.Contains(g.rules, rule) {
+		g.rules = append(g.rules, rule)
+	}
 }
 
-func (p *Provider) compare(ctx context.Context, f provider.Firewall) (d change, err error) {
-	if f.ClusterID != p.cluster || f.Pool == "" {
-		return d, provider.Errorf(provider.Invalid, "firewall of pool %q does not belong to cluster %s", f.Pool, p.cluster)
+// rule implements driver.Rule.
+type rule struct{ provider.FirewallRule }
+
+func (r rule) Source() string                { return r.Pool }
+func (r rule) Overlaps(o rule) bool          { return r.FirewallRule.Overlaps(o.FirewallRule) }
+func (r rule) Text(map[string]string) string { return r.String() }
+
+type groupRule = driver.GroupRule[rule]
+
+// groupAPI implements driver.GroupAPI. A group's pool is its ID, and the handle of its rules.
+type groupAPI struct{ *Provider }
+
+func (p *Provider) openGroups(context.Context) (driver.GroupAPI[rule], error) {
+	return groupAPI{p}, nil
+}
+
+func (a groupAPI) Network(_ context.Context, f provider.Firewall) (string, error) {
+	if f.ClusterID != a.cluster || f.Pool == "" {
+		return "", provider.Errorf(provider.Invalid, "firewall of pool %q does not belong to cluster %s", f.Pool, a.cluster)
 	}
-	if _, _, err := p.cloud.network(f.Network.GetSpec().GetId()); err != nil {
-		return d, err
-	}
-	err = p.call(ctx, opGroups, "", func() error {
-		var present []provider.FirewallRule
-		if g := p.cloud.groups[groupKey{p.cluster, f.Pool}]; g != nil {
-			present = g.rules
-		}
-		d.create = slices.DeleteFunc(f.Pools(), func(pool string) bool { return p.cloud.groups[groupKey{p.cluster, pool}] != nil })
-		for _, rule := range f.Rules {
-			if !slices.Contains(present, rule) {
-				d.add = append(d.add, rule)
-			}
-		}
-		for _, rule := range present {
-			if !slices.Contains(f.Rules, rule) {
-				d.remove = append(d.remove, rule)
+	_, _, err := a.cloud.network(f.Network.GetSpec().GetId())
+	return "", err
+}
+
+func (a groupAPI) List(ctx context.Context) (all []driver.Group[rule], err error) {
+	err = a.call(ctx, opGroups, "", func() error {
+		for key, g := range a.cloud.groups {
+			if key.cluster == a.cluster {
+				rules, _ := a.Pack(g.rules, nil)
+				all = append(all, driver.Group[rule]{ID: key.pool, Pool: key.pool, Rules: driver.GroupRules(rules, key.pool)})
 			}
 		}
 		return nil
 	})
-	return d, err
+	return all, err
 }
 
-// EnsureFirewall implements provider.FirewallGroups: a call to look, one to make each group, one to add and one to remove.
-func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	d, err := p.compare(ctx, f)
-	if err != nil {
-		return err
+func (a groupAPI) Create(ctx context.Context, pool string, _ map[string]string) (driver.Group[rule], error) {
+	return driver.Group[rule]{ID: pool, Pool: pool}, a.call(ctx, opFirewall, "", func() error {
+		a.cloud.ensureGroup(groupKey{a.cluster, pool})
+		return nil
+	})
+}
+
+func (groupAPI) Pack(rules []provider.FirewallRule, _ map[string]string) (all []rule, _ error) {
+	for _, r := range rules {
+		all = append(all, rule{r})
 	}
-	for _, pool := range d.create {
-		if err := p.call(ctx, opFirewall, "", func() error {
-			p.cloud.ensureGroup(groupKey{p.cluster, pool})
-			return nil
-		}); err != nil {
-			return err
-		}
-	}
-	// Add before removing, so that traffic allowed by both the old and the new rules is not interrupted.
-	for _, edit := range []struct {
-		rules []provider.FirewallRule
-		apply func(*group)
-	}{
-		{d.add, func(g *group) {
-			for _, rule := range d.add {
-				if !slices.Contains(g.rules, rule) {
-					g.rules = append(g.rules, rule)
-				}
-			}
-		}},
-		{d.remove, func(g *group) {
-			g.rules = slices.DeleteFunc(g.rules, func(r provider.FirewallRule) bool { return slices.Contains(d.remove, r) })
-		}},
-	} {
-		if len(edit.rules) == 0 {
-			continue
-		}
-		if err := p.call(ctx, opFirewall, "", func() error {
-			g := p.cloud.groups[groupKey{p.cluster, f.Pool}]
+	return all, nil
+}
+
+func (a groupAPI) Write(ctx context.Context, _ provider.Firewall, pool string, c *driver.RuleChange[groupRule]) error {
+	add := func(rules []groupRule) ([]groupRule, error) {
+		return rules, a.call(ctx, opFirewall, "", func() error {
+			g := a.cloud.groups[groupKey{a.cluster, pool}]
 			if g == nil {
-				return provider.Errorf(provider.Unknown, "the group of pool %s was deleted meanwhile", f.Pool)
+				return provider.Errorf(provider.Unknown, "the group of pool %s was deleted meanwhile", pool)
 			}
-			edit.apply(g)
+			for _, r := range rules {
+				g.add(r.Rule.FirewallRule)
+			}
 			return nil
-		}); err != nil {
-			return err
-		}
+		})
 	}
-	return nil
+	return c.Apply(add, func(rules []groupRule) error { return a.Remove(ctx, rules) })
 }
 
-// PlanFirewall implements provider.FirewallGroups.
-func (p *Provider) PlanFirewall(ctx context.Context, f provider.Firewall) (plan provider.FirewallPlan, err error) {
-	d, err := p.compare(ctx, f)
-	if err != nil {
-		return plan, err
+func (a groupAPI) Remove(ctx context.Context, rules []groupRule) error {
+	if len(rules) == 0 {
+		return nil
 	}
-	for _, pool := range d.create {
-		plan.Notes = append(plan.Notes, "create the group of pool "+pool)
-	}
-	for _, rule := range d.add {
-		plan.Add = append(plan.Add, rule.String())
-	}
-	for _, rule := range d.remove {
-		plan.Remove = append(plan.Remove, rule.String())
-	}
-	return plan, nil
-}
-
-// Firewalls implements provider.FirewallGroups.
-func (p *Provider) Firewalls(ctx context.Context) (pools []string, err error) {
-	err = p.call(ctx, opGroups, "", func() error {
-		for key := range p.cloud.groups {
-			if key.cluster == p.cluster {
-				pools = append(pools, key.pool)
+	return a.call(ctx, opFirewall, "", func() error {
+		for _, r := range rules {
+			if g := a.cloud.groups[groupKey{a.cluster, r.Handle}]; g != nil {
+				g.rules = slices.DeleteFunc(g.rules, func(x provider.FirewallRule) bool { return x == r.Rule.FirewallRule })
 			}
 		}
-		slices.Sort(pools)
 		return nil
 	})
-	return pools, err
 }
 
-// DeleteFirewall implements provider.FirewallGroups.
-func (p *Provider) DeleteFirewall(ctx context.Context, pool string) error {
-	key := groupKey{p.cluster, pool}
-	there := false
-	if err := p.call(ctx, opGroups, "", func() error {
-		_, there = p.cloud.groups[key]
+func (a groupAPI) Users(ctx context.Context, pool string) (n int, err error) {
+	err = a.call(ctx, opGroups, "", func() error {
+		n = a.users(pool)
 		return nil
-	}); err != nil || !there {
-		return err
+	})
+	return n, err
+}
+
+func (a groupAPI) users(pool string) (n int) {
+	g := a.cloud.groups[groupKey{a.cluster, pool}]
+	for _, i := range a.cloud.instances {
+		if g != nil && slices.Contains(i.Request.GetChoice().GetGroups(), g.id) {
+			n++
+		}
 	}
-	return p.call(ctx, opDeleteFirewall, "", func() error {
-		g := p.cloud.groups[key]
-		if g == nil {
-			return nil
+	return n
+}
+
+func (a groupAPI) Delete(ctx context.Context, pool string) error {
+	return a.call(ctx, opDeleteFirewall, "", func() error {
+		if a.users(pool) > 0 {
+			return provider.Errorf(provider.Unknown, "the group of pool %s is in use", pool)
 		}
-		for _, i := range p.cloud.instances {
-			if slices.Contains(i.Request.GetChoice().GetGroups(), g.id) {
-				return provider.Errorf(provider.Unknown, "the group of pool %s is used by machine %s", pool, i.MachineID)
-			}
-		}
-		for other, g := range p.cloud.groups {
-			if other.cluster == p.cluster {
-				g.rules = slices.DeleteFunc(g.rules, func(r provider.FirewallRule) bool { return r.Pool == pool })
-			}
-		}
-		delete(p.cloud.groups, key)
+		delete(a.cloud.groups, groupKey{a.cluster, pool})
 		return nil
 	})
 }

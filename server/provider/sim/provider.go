@@ -15,6 +15,8 @@ import (
 
 // Provider reaches a Cloud on behalf of one cluster.
 type Provider struct {
+	provider.FirewallGroups
+
 	cloud   *Cloud
 	cluster string
 	limiter *provider.Limiter
