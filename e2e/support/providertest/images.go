@@ -100,6 +100,10 @@ func (r *run) imageLife(t *testing.T, p provider.Provider) {
 	baker, request := r.baker(t, p)
 	_, err := imager(t, p).Capture(t.Context(), request)
 	wants(t, "Capture of a machine that runs", err, provider.Held)
+	for machine, kind := range map[string]provider.ErrorKind{"": provider.Invalid, "m-" + random(16): provider.Held} {
+		_, err = imager(t, p).Capture(t.Context(), provider.Capture{MachineID: machine, ProviderID: baker.ProviderID, Key: imageKey})
+		wants(t, fmt.Sprintf("Capture of the absent machine %q", machine), err, kind)
+	}
 	r.onlyImage(t, p, nil)
 	r.Cloud.PowerOff(t, r.cluster, baker.MachineID)
 	image := r.capture(t, p, request)

@@ -11,6 +11,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/aws/ami"
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
@@ -49,6 +50,7 @@ type Provider struct {
 	driver.Instances[types.Instance]
 	provider.DiskKeeper
 	provider.FirewallGroups
+	provider.Imager
 
 	config  Config
 	log     *slog.Logger
@@ -98,6 +100,7 @@ func New(config Config) (*Provider, error) {
 	}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.api), driver.Disks(p.api)
 	p.Cascades = true
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: config.ClusterID, Poll: ami.Poll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Limits: checkRuleCount, Serial: true, Log: p.log}
 	if p.limiter == nil {
 		p.limiter = NewLimiter(config.CallsPerSecond)

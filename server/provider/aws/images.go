@@ -8,13 +8,23 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/aws/ami"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-func (p *connected) baked() ami.Store {
-	return ami.Store{EC2: p.ec2, Cluster: p.config.ClusterID, Classify: p.classify}
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct {
+	ami.Store
+	p *connected
+}
+
+func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
+	api, err := p.api(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return imageAPI{ami.Store{EC2: api.ec2, Cluster: p.config.ClusterID, Classify: p.classify}, api}, nil
 }
 
 func (p *Provider) imageInput(instanceID string, request provider.Capture) *ec2.CreateImageInput {
@@ -23,47 +33,17 @@ func (p *Provider) imageInput(instanceID string, request provider.Capture) *ec2.
 	return ami.Input(instanceID, request.MachineID, tagsOf(tags))
 }
 
-// Capture implements provider.Imager.
-func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*provisionrv1.BakedImage, error) {
-	if request.MachineID == "" {
-		return nil, provider.Errorf(provider.Invalid, "cannot make an image: no machine is named")
-	}
-	api, err := p.api(ctx)
+func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
+	found, err := a.p.describe(ctx, request.MachineID)
 	if err != nil {
-		return nil, err
-	}
-	if image, err := api.baked().Finished(ctx, request.MachineID); image != nil || err != nil {
-		return image, err
-	}
-	found, err := api.describe(ctx, request.MachineID)
-	if err != nil {
-		return nil, err
+		return none, err
 	}
 	if !slices.ContainsFunc(found, func(i types.Instance) bool {
 		return awssdk.ToString(i.InstanceId) == request.ProviderID && i.State != nil && i.State.Name == types.InstanceStateNameStopped
 	}) {
-		return nil, provider.Unfinished(ami.Poll, "machine %s has not powered off", request.MachineID)
+		return none, driver.ErrNotOff
 	}
-	return nil, api.baked().Begin(ctx, p.imageInput(request.ProviderID, request))
-}
-
-// Images implements provider.Imager.
-func (p *Provider) Images(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return api.baked().List(ctx)
-}
-
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	defer p.cache.Clear()
-	return api.baked().Delete(ctx, id)
+	return none, a.Create(ctx, a.p.imageInput(request.ProviderID, request))
 }
 
 // bakes returns dry runs of the actions for images, if the wish needs them.

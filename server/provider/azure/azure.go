@@ -51,6 +51,7 @@ type Config struct {
 type Provider struct {
 	driver.Instances[*armcompute.VirtualMachine]
 	provider.DiskKeeper
+	provider.Imager
 
 	cluster, subscription, group, region string
 	endpoint                             *url.URL
@@ -103,6 +104,7 @@ func New(c Config) (*Provider, error) {
 		return nil, invalid("subscription, resourceGroup and region are required")
 	}
 	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(vmAPI{p})), driver.Disks(driver.Opened(diskAPI{p}))
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	var err error
 	p.endpoint, err = url.Parse(strings.TrimRight(cmp.Or(c.Spec.GetManagement().GetUrl(), publicEndpoint), "/"))
 	switch {

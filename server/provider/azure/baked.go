@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -35,63 +34,75 @@ func capturable(i image) (image, error) {
 	return i, nil
 }
 
-// baked describes an image of this provider, or returns nil.
-func (p *Provider) baked(i armcompute.Image) *provisionrv1.BakedImage {
-	own := provider.OwnImage(p.cluster, val(i.Name), func(key string) string { return tag(i.Tags, key) })
-	if own == nil || !p.here(i.Location) {
-		return nil
-	}
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct{ *Provider }
+
+func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
+
+func (p imageAPI) imageOf(i armcompute.Image) driver.Image {
 	properties := val(i.Properties)
-	own.Id, own.Ready = p.idOf(imageType, val(i.Name)), val(properties.ProvisioningState) == "Succeeded"
-	own.SizeGib = uint32(val(val(val(properties.StorageProfile).OSDisk).DiskSizeGB))
-	if created, err := time.Parse(time.RFC3339, tag(i.Tags, tagCreated)); err == nil {
-		own.Created = timestamppb.New(created)
+	state := val(properties.ProvisioningState)
+	image := driver.Image{
+		ID: p.idOf(imageType, val(i.Name)), Name: val(i.Name), Tags: map[string]string{}, Elsewhere: !p.here(i.Location),
+		Ready: state == "Succeeded", Busy: !slices.Contains([]string{"Succeeded", "Failed", "Deleting"}, state), Status: state,
+		Bytes: int64(val(val(val(properties.StorageProfile).OSDisk).DiskSizeGB)) << 30,
 	}
-	return own
+	for key, value := range i.Tags {
+		image.Tags[strings.ToLower(key)] = val(value)
+	}
+	image.Created, _ = time.Parse(time.RFC3339, image.Tags[tagCreated]) // zero if unknown
+	return image
 }
 
-// Capture implements provider.Imager.
-func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*provisionrv1.BakedImage, error) {
-	name := provider.ImageName(request.MachineID)
+func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, _ error) {
+	if machineID != "" {
+		image, err := p.Get(ctx, p.idOf(imageType, provider.ImageName(machineID)))
+		if notFound(err) {
+			return nil, nil
+		}
+		return []driver.Image{image}, err
+	}
+	found, err := collect(ctx, "images", p.images.NewListByResourceGroupPager(p.group, nil),
+		func(r armcompute.ImagesClientListByResourceGroupResponse) []*armcompute.Image { return r.Value })
+	for _, i := range found {
+		all = append(all, p.imageOf(i))
+	}
+	return all, err
+}
+
+func (p imageAPI) Get(ctx context.Context, id string) (driver.Image, error) {
+	name := base(id)
+	if !provider.IsBaked(name) || !strings.EqualFold(id, p.idOf(imageType, name)) {
+		return driver.Image{}, nil
+	}
 	got, err := p.images.Get(ctx, p.group, name, nil)
-	own, state := p.baked(got.Image), val(val(got.Properties).ProvisioningState)
-	switch err = classify("read image "+name, err); {
-	case notFound(err):
-		return nil, p.beginImage(ctx, name, request)
-	case err != nil:
-		return nil, err
-	case own == nil:
-		return nil, invalid("image %s exists without this cluster's tags", name)
-	case state == "Failed", state == "Deleting":
-		return nil, invalid("image %s is in the state %s", name, state)
-	case !own.GetReady():
-		return nil, provider.Unfinished(imagePoll, "azure: image %s is being made", name)
-	}
-	return own, nil
+	return p.imageOf(got.Image), classify("read image "+name, err)
 }
 
-// beginImage takes the next step towards an image, and returns Held unless that fails. A VM that has powered itself off is still
-// allocated. Each step may be repeated.
-func (p *Provider) beginImage(ctx context.Context, name string, request provider.Capture) error {
+func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
+	poller, err := p.images.BeginDelete(ctx, p.group, image.Name, nil)
+	return deleted(ctx, "image "+image.Name, poller, err)
+}
+
+// Begin first deallocates the VM, which powering off does not.
+func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
 	vm, err := p.vm(ctx, request.MachineID)
 	if err != nil {
-		return err
+		return none, err
 	}
 	properties := val(val(vm).Properties)
 	switch power, _ := status(properties, "PowerState/"); power {
 	case "deallocated":
 	case "stopped":
-		if _, err := p.vms.BeginDeallocate(ctx, p.group, val(vm.Name), nil); err != nil {
-			return classify("deallocate VM "+val(vm.Name), err)
-		}
-		fallthrough
+		_, err := p.vms.BeginDeallocate(ctx, p.group, val(vm.Name), nil)
+		return none, classify("deallocate VM "+val(vm.Name), err)
 	case "deallocating":
-		return provider.Unfinished(imagePoll, "azure: VM %s is being deallocated", val(vm.Name))
+		return none, nil
 	default:
-		return provider.Unfinished(imagePoll, "azure: machine %s has not powered off", request.MachineID)
+		return none, driver.ErrNotOff
 	}
 	if _, err := p.vms.Generalize(ctx, p.group, val(vm.Name), nil); err != nil {
-		return classify("generalize VM "+val(vm.Name), err)
+		return none, classify("generalize VM "+val(vm.Name), err)
 	}
 	tags := request.Tags(p.cluster)
 	tags[tagCreated] = time.Now().UTC().Format(time.RFC3339)
@@ -103,10 +114,9 @@ func (p *Provider) beginImage(ctx context.Context, name string, request provider
 		// The default is generation 1, whatever the VM's is.
 		HyperVGeneration: (*armcompute.HyperVGenerationTypes)(val(properties.InstanceView).HyperVGeneration),
 	}}
-	if _, err := p.images.BeginCreateOrUpdate(ctx, p.group, name, image, nil); err != nil {
-		return classify("create image "+name, err)
-	}
-	return provider.Unfinished(imagePoll, "azure: image %s is being made", name)
+	name := provider.ImageName(request.MachineID)
+	_, err = p.images.BeginCreateOrUpdate(ctx, p.group, name, image, nil)
+	return none, classify("create image "+name, err)
 }
 
 // readManaged reads a managed image, with the plan that a baked one has in its tags.
@@ -125,38 +135,4 @@ func (p *Provider) readManaged(ctx context.Context, i *image) error {
 		i.Plan.Publisher, i.Plan.Product, i.Plan.Name = plan[0], plan[1], plan[2]
 	}
 	return nil
-}
-
-// Images implements provider.Imager.
-func (p *Provider) Images(ctx context.Context) (all []*provisionrv1.BakedImage, _ error) {
-	found, err := collect(ctx, "images", p.images.NewListByResourceGroupPager(p.group, nil),
-		func(r armcompute.ImagesClientListByResourceGroupResponse) []*armcompute.Image { return r.Value })
-	for _, i := range found {
-		if own := p.baked(i); own != nil {
-			all = append(all, own)
-		}
-	}
-	return all, err
-}
-
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	foreign, name := invalid("this cluster did not make image %s", id), base(id)
-	if !provider.IsBaked(name) || !strings.EqualFold(id, p.idOf(imageType, name)) {
-		return foreign
-	}
-	defer p.cache.Clear()
-	got, err := p.images.Get(ctx, p.group, name, nil)
-	switch err = classify("read image "+name, err); {
-	case notFound(err):
-		return nil
-	case err != nil:
-		return err
-	case p.baked(got.Image) == nil:
-		return foreign
-	case val(val(got.Properties).ProvisioningState) == "Creating":
-		return provider.Unfinished(imagePoll, "azure: image %s is being made", name)
-	}
-	poller, err := p.images.BeginDelete(ctx, p.group, name, nil)
-	return deleted(ctx, "image "+name, poller, err)
 }

@@ -6,10 +6,9 @@ import (
 	"time"
 
 	"google.golang.org/api/compute/v1"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -19,57 +18,94 @@ const (
 	imagePoll = 10 * time.Second
 )
 
-// baked describes an image of this provider, or returns nil.
-func (p *Provider) baked(i *compute.Image) *provisionrv1.BakedImage {
-	own := provider.OwnImage(p.cluster, i.Name, func(key string) string { return i.Labels[key] })
-	if own == nil || i.Labels[regionLabel] != p.region {
-		return nil
-	}
-	own.Id, own.Ready, own.SizeGib = path(i.SelfLink), i.Status == "READY", uint32((i.ArchiveSizeBytes+1<<30-1)>>30)
-	if created, err := time.Parse(time.RFC3339, i.CreationTimestamp); err == nil {
-		own.Created = timestamppb.New(created)
-	}
-	return own
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct {
+	*Provider
+	api *compute.Service
 }
 
-// Capture implements provider.Imager.
-func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*provisionrv1.BakedImage, error) {
+func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
 	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
+	return imageAPI{p, api}, err
+}
+
+func (p imageAPI) imageOf(i *compute.Image) driver.Image {
+	created, _ := time.Parse(time.RFC3339, i.CreationTimestamp) // zero if unknown
+	return driver.Image{
+		ID: path(i.SelfLink), Name: i.Name, Tags: i.Labels, Elsewhere: i.Labels[regionLabel] != p.region,
+		Created: created, Bytes: i.ArchiveSizeBytes, Ready: i.Status == "READY", Busy: i.Status == "PENDING", Status: i.Status,
 	}
-	name := provider.ImageName(request.MachineID)
-	i, err := api.Images.Get(p.project, name).Context(ctx).Do()
+}
+
+// named returns the project's image with a name, or none.
+func (p imageAPI) named(ctx context.Context, name string) ([]driver.Image, error) {
+	i, err := p.api.Images.Get(p.project, name).Context(ctx).Do()
 	switch {
 	case absent(err, name):
-		return nil, p.beginImage(ctx, api, name, request)
+		return nil, nil
 	case err != nil:
 		return nil, inconclusive(p.classify("look for image "+name, err))
-	case p.baked(i) == nil:
-		return nil, provider.Errorf(provider.Invalid, "gce: an image %s exists that is not ours", name)
-	case i.Status == "PENDING":
-		return nil, provider.Unfinished(imagePoll, "gce: image %s is being made", name)
-	case i.Status != "READY":
-		return nil, provider.Errorf(provider.Invalid, "gce: image %s has the status %s", name, i.Status)
 	}
-	return p.baked(i), nil
+	return []driver.Image{p.imageOf(i)}, nil
 }
 
-// beginImage starts the image of a stopped instance, and returns Held unless that fails. An operation that fails may leave no image.
-// Then the request id of the next call gets that operation, with the reason.
-func (p *Provider) beginImage(ctx context.Context, api *compute.Service, name string, request provider.Capture) error {
+func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, _ error) {
+	if machineID != "" {
+		return p.named(ctx, provider.ImageName(machineID))
+	}
+	found, err := p.images(ctx, p.api, p.project, "labels."+clusterLabel+"="+p.cluster)
+	for _, i := range found {
+		all = append(all, p.imageOf(i))
+	}
+	return all, p.classify("list baked images", err)
+}
+
+func (p imageAPI) Get(ctx context.Context, id string) (none driver.Image, _ error) {
+	if !provider.IsBaked(base(id)) {
+		return none, nil
+	}
+	found, err := p.named(ctx, base(id))
+	switch {
+	case err != nil:
+		return none, err
+	case len(found) == 0:
+		return none, provider.Errorf(provider.NotFound, "gce: there is no image %s", id)
+	case found[0].ID != id:
+		return none, nil
+	}
+	return found[0], nil
+}
+
+func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
+	if image.Status == "DELETING" {
+		return provider.Unfinished(imagePoll, "gce: image %s is being deleted", image.Name)
+	}
+	verb := "delete image " + image.Name
+	o, err := p.api.Images.Delete(p.project, image.Name).Context(ctx).Do()
+	switch {
+	case absent(err, image.Name):
+		return nil
+	case err != nil:
+		return inconclusive(p.classify(verb, err))
+	}
+	return inconclusive(p.awaitSuccess(ctx, p.api, verb, "", o))
+}
+
+// Begin has a fixed request id. An operation that fails may leave no image, and then the next call gets that operation, with the reason.
+func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
+	name := provider.ImageName(request.MachineID)
 	zone, instance, ok := splitID(request.ProviderID)
 	if !ok || !p.inRegion(zone) {
-		return provider.Errorf(provider.Invalid, "gce: %q is not an instance in region %s", request.ProviderID, p.region)
+		return none, provider.Errorf(provider.Invalid, "gce: %q is not an instance in region %s", request.ProviderID, p.region)
 	}
-	i, err := api.Instances.Get(p.project, zone, instance).Fields("status,labels,disks").Context(ctx).Do()
+	i, err := p.api.Instances.Get(p.project, zone, instance).Fields("status,labels,disks").Context(ctx).Do()
 	switch {
 	case err != nil && !absent(err, instance):
-		return inconclusive(p.classify("look for instance "+instance, err))
+		return none, inconclusive(p.classify("look for instance "+instance, err))
 	case err != nil, i.Status != "TERMINATED":
-		return provider.Unfinished(imagePoll, "gce: machine %s has not powered off", request.MachineID)
+		return none, driver.ErrNotOff
 	case i.Labels[clusterLabel] != p.cluster || i.Labels[machineLabel] != request.MachineID || len(i.Disks) == 0:
-		return provider.Errorf(provider.Invalid, "gce: instance %s is not machine %s", instance, request.MachineID)
+		return none, provider.Errorf(provider.Invalid, "gce: instance %s is not machine %s", instance, request.MachineID)
 	}
 	// Licences, architecture and guest features come from the disk. There is no family, so none can resolve to the image.
 	image := &compute.Image{Name: name, SourceDisk: i.Disks[0].Source, StorageLocations: []string{p.region}, Labels: map[string]string{}}
@@ -83,63 +119,12 @@ func (p *Provider) beginImage(ctx context.Context, api *compute.Service, name st
 		image.ImageEncryptionKey = &compute.CustomerEncryptionKey{KmsKeyName: unversioned}
 	}
 	verb := "create image " + name
-	o, err := api.Images.Insert(p.project, image).RequestId(requestID(p.cluster, name)).Context(ctx).Do()
+	o, err := p.api.Images.Insert(p.project, image).RequestId(requestID(p.cluster, name)).Context(ctx).Do()
 	switch {
 	case err != nil && !conflict(err):
-		return p.classify(verb, err)
+		return none, p.classify(verb, err)
 	case err == nil && o.Status == "DONE" && !alreadyExists(o) && operationError(verb, o) != nil:
-		return provider.Errorf(provider.Invalid, "%w", operationError(verb, o))
+		return none, provider.Errorf(provider.Invalid, "%w", operationError(verb, o))
 	}
-	return provider.Unfinished(imagePoll, "gce: image %s is being made", name)
-}
-
-// Images implements provider.Imager.
-func (p *Provider) Images(ctx context.Context) (all []*provisionrv1.BakedImage, _ error) {
-	api, err := p.api(ctx)
-	if err != nil {
-		return nil, err
-	}
-	found, err := p.images(ctx, api, p.project, "labels."+clusterLabel+"="+p.cluster)
-	if err != nil {
-		return nil, inconclusive(p.classify("list baked images", err))
-	}
-	for _, i := range found {
-		if own := p.baked(i); own != nil {
-			all = append(all, own)
-		}
-	}
-	return all, nil
-}
-
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	foreign := provider.Errorf(provider.Invalid, "gce: this cluster did not make image %s", id)
-	name, verb := base(id), "delete image "+base(id)
-	if !provider.IsBaked(name) {
-		return foreign
-	}
-	api, err := p.api(ctx)
-	if err != nil {
-		return err
-	}
-	defer p.cache.Clear()
-	i, err := api.Images.Get(p.project, name).Context(ctx).Do()
-	switch {
-	case absent(err, name):
-		return nil
-	case err != nil:
-		return inconclusive(p.classify(verb, err))
-	case p.baked(i).GetId() != id:
-		return foreign
-	case i.Status == "PENDING", i.Status == "DELETING":
-		return provider.Unfinished(imagePoll, "gce: image %s has the status %s", name, i.Status)
-	}
-	o, err := api.Images.Delete(p.project, name).Context(ctx).Do()
-	switch {
-	case absent(err, name):
-		return nil
-	case err != nil:
-		return inconclusive(p.classify(verb, err))
-	}
-	return inconclusive(p.awaitSuccess(ctx, api, verb, "", o))
+	return none, nil
 }

@@ -58,6 +58,7 @@ type Config struct {
 type Provider struct {
 	driver.Instances[*compute.Instance]
 	provider.DiskKeeper
+	provider.Imager
 
 	config  Config
 	cluster string
@@ -114,6 +115,7 @@ func New(c Config) (*Provider, error) {
 		limiter: c.Limiter, log: c.Logger.With("provider", "gce", "project", c.Spec.GetProject(), "region", c.Spec.GetRegion()),
 	}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.open), driver.Disks(p.open)
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	return p, nil
 }
 

@@ -50,6 +50,7 @@ type Config struct {
 type Provider struct {
 	driver.Instances[schema.Server]
 	provider.DiskKeeper
+	provider.Imager
 
 	config          Config
 	cluster, region string
@@ -98,6 +99,7 @@ func New(c Config) (*Provider, error) {
 	}
 	p := &Provider{config: c, cluster: c.ClusterID, region: region, budget: newBudget(c.CallsPerSecond)}
 	p.Instances, p.DiskKeeper = driver.NewInstances(driver.Opened(serverAPI{p})), driver.Disks(driver.Opened(volumeAPI{p}))
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	p.client = hcloud.NewClient(
 		hcloud.WithEndpoint(cmp.Or(c.Spec.GetApi().GetUrl(), hcloud.Endpoint)),
 		hcloud.WithHTTPClient(&http.Client{Transport: provider.Limited{Base: c.HTTP, Limiter: p.budget.limiter, Class: p.budget.class}}),

@@ -2,9 +2,11 @@ package local
 
 import (
 	"os"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/machines"
 )
@@ -15,6 +17,7 @@ type Config = host.Site
 // Provider runs the machines of one cluster on this host. It is safe for concurrent use, also by several processes.
 type Provider struct {
 	machines.Host
+	provider.Imager
 	config Config
 }
 
@@ -31,6 +34,7 @@ func New(config Config) (*Provider, error) {
 		return nil, err
 	}
 	p := &Provider{config: config}
+	p.Imager = &driver.Imager{Open: p.openImages, Poll: time.Second}
 	var err error
 	p.Host, err = machines.OpenHost(config, config.Logger.With("provider", "local"), p.linkName)
 	return p, err

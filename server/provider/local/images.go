@@ -9,16 +9,13 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/files"
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
-
-var _ provider.Imager = (*Provider)(nil)
 
 const (
 	imageFile = "image.json"
@@ -46,54 +43,60 @@ func (p *Provider) layer(id string) container.Layer {
 }
 
 // image describes an image. It is not ready while it is made or deleted, or once its release has another root file system.
-func (p *Provider) image(id string) *provisionrv1.BakedImage {
+func (p *Provider) image(id string) driver.Image {
 	var record image
-	out := &provisionrv1.BakedImage{Id: id, Machine: id}
+	out := driver.Image{ID: id, Name: provider.ImageName(id), Tags: map[string]string{provider.TagBaker: id}}
 	if !host.ValidID(id) || files.ReadJSON(filepath.Join(p.imageDir(id), imageFile), &record) != nil {
 		return out
 	}
 	_, missing := os.Stat(p.layer(id).Dir)
-	out.Key, out.Created, out.Ready = record.Key, timestamppb.New(record.Created), missing == nil && p.Archive.IsContainer(record.Lower)
+	out.Tags[provider.TagImage], out.Created = record.Key, record.Created
+	out.Ready = missing == nil && p.Archive.IsContainer(record.Lower)
 	return out
 }
 
 // checkImage returns Invalid unless id is empty or names an image that is ready.
 func (p *Provider) checkImage(id string) error {
-	if id == "" || p.image(id).GetReady() {
+	if id == "" || p.image(id).Ready {
 		return nil
 	}
 	return provider.Errorf(provider.Invalid, "there is no image %q that machines can boot from", id)
 }
 
-// Capture implements provider.Imager. The machine gives up its layer, and cannot be started again.
-func (p *Provider) Capture(ctx context.Context, c provider.Capture) (*provisionrv1.BakedImage, error) {
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct{ *Provider }
+
+func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
+
+// Begin finishes the image, also after an interrupted call. The machine gives up its layer, and cannot be started again.
+func (p imageAPI) Begin(ctx context.Context, c provider.Capture) (none driver.Image, _ error) {
 	id := c.MachineID
 	lock, err := p.Machines.Lock(ctx, imageLock)
 	if err != nil {
-		return nil, host.Unknown("cannot capture machine "+id+": %w", err)
+		return none, host.Unknown("cannot capture machine "+id+": %w", err)
 	}
 	defer lock.Release()
-	if made := p.image(id); made.GetReady() {
+	if made := p.image(id); made.Ready {
 		return made, nil
 	}
 	if !host.ValidID(id) {
-		return nil, provider.Errorf(provider.NotFound, "no machine %q", id)
+		return none, provider.Errorf(provider.Invalid, "there cannot be a machine %q", id)
 	}
 	request, err := p.Machines.Request(id)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, provider.Errorf(provider.NotFound, "no machine %q", id)
+		return none, driver.ErrNotOff
 	}
 	recorded, alive, unread := p.recorded(id)
 	switch err := errors.Join(err, unread); {
 	case err != nil:
-		return nil, host.Unknown("cannot capture machine "+id+": %w", err)
+		return none, host.Unknown("cannot capture machine "+id+": %w", err)
 	case request.GetChoice().GetImage() != "":
-		return nil, provider.Errorf(provider.Invalid, "cannot capture machine %s: it runs from an image", id)
+		return none, provider.Errorf(provider.Invalid, "cannot capture machine %s: it runs from an image", id)
 	case alive || recorded.On:
-		return nil, &provider.Error{Kind: provider.Held, Message: "machine " + id + " still runs", After: time.Second}
+		return none, driver.ErrNotOff
 	}
 	if err := p.takeLayer(id, image{Key: c.Key, Created: time.Now(), Lower: recorded.Lower}); err != nil {
-		return nil, host.Unknown("cannot capture machine "+id+": %w", err)
+		return none, host.Unknown("cannot capture machine "+id+": %w", err)
 	}
 	return p.image(id), p.checkImage(id)
 }
@@ -112,8 +115,11 @@ func (p *Provider) takeLayer(id string, record image) error {
 	return errors.Join(os.Rename(container.Upper(p.machineDir(id)), p.layer(id).Dir), files.Sync(p.imageDir(id)))
 }
 
-// Images implements provider.Imager.
-func (p *Provider) Images(context.Context) (images []*provisionrv1.BakedImage, err error) {
+// List leaves a machine's image to Begin, which looks under the lock.
+func (p imageAPI) List(_ context.Context, machineID string) (images []driver.Image, err error) {
+	if machineID != "" {
+		return nil, nil
+	}
 	entries, err := os.ReadDir(p.imagesDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, host.Unknown("cannot list images: %w", err)
@@ -124,11 +130,15 @@ func (p *Provider) Images(context.Context) (images []*provisionrv1.BakedImage, e
 	return images, nil
 }
 
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
+func (p imageAPI) Get(_ context.Context, id string) (driver.Image, error) {
 	if !host.ValidID(id) {
-		return provider.Errorf(provider.Invalid, "cannot delete image %q: this cluster did not make it", id)
+		return driver.Image{}, nil
 	}
+	return p.image(id), nil
+}
+
+func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
+	id := i.ID
 	lock, err := p.Machines.Lock(ctx, imageLock)
 	if err != nil {
 		return host.Unknown("cannot delete image "+id+": %w", err)

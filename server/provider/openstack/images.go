@@ -11,10 +11,10 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // imagePoll is how often an unfinished image is worth asking about.
@@ -31,18 +31,27 @@ func capturable(all []flavors.Flavor, h *provisionrv1.Hardware) ([]flavors.Flavo
 	return slices.DeleteFunc(slices.Clone(all), func(f flavors.Flavor) bool { return f.Disk > least }), nil
 }
 
-// baked describes an image of this cluster, or returns nil. Another project could share one with the same properties.
-func (p *Provider) baked(s *session, i *images.Image) *provisionrv1.BakedImage {
-	own := provider.OwnImage(p.cluster, i.Name, func(key string) string {
-		value, _ := i.Properties[key].(string)
-		return value
-	})
-	if own == nil || s.project != "" && i.Owner != s.project {
-		return nil
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct {
+	p *Provider
+	s *session
+}
+
+func (p *Provider) openImages(ctx context.Context) (driver.ImageAPI, error) {
+	s, err := p.open(ctx)
+	return imageAPI{p, s}, provider.Uncertain(err)
+}
+
+func (a imageAPI) imageOf(i images.Image) driver.Image {
+	image := driver.Image{
+		ID: i.ID, Name: i.Name, Tags: map[string]string{}, Elsewhere: a.s.project != "" && i.Owner != a.s.project,
+		Created: i.CreatedAt, Bytes: i.SizeBytes, Ready: i.Status == images.ImageStatusActive, Status: string(i.Status),
 	}
-	own.Id, own.Ready = i.ID, i.Status == images.ImageStatusActive
-	own.Created, own.SizeGib = timestamppb.New(i.CreatedAt), uint32((i.SizeBytes+1<<30-1)>>30)
-	return own
+	image.Busy = !image.Ready && i.Status != images.ImageStatusKilled && i.Status != images.ImageStatusDeactivated
+	for key, value := range i.Properties {
+		image.Tags[key], _ = value.(string)
+	}
+	return image
 }
 
 // ofCluster lists images by a property, which images.ListOpts cannot.
@@ -52,86 +61,53 @@ func (c ofCluster) ToImageListQuery() (string, error) {
 	return "?" + url.Values{keyCluster: {string(c)}, "limit": {strconv.Itoa(listPage)}}.Encode(), nil
 }
 
-// bakedImages returns the cluster's images in any state, oldest first.
-func (p *Provider) bakedImages(ctx context.Context, s *session) ([]images.Image, error) {
-	all, err := pages(ctx, images.List(s.image, ofCluster(p.cluster)), images.ExtractImages)
-	slices.SortStableFunc(all, func(a, b images.Image) int { return a.CreatedAt.Compare(b.CreatedAt) })
-	return slices.DeleteFunc(all, func(i images.Image) bool { return p.baked(s, &i) == nil }), provider.Uncertain(fail(err, "listing images"))
+func (a imageAPI) List(ctx context.Context, _ string) (all []driver.Image, _ error) {
+	found, err := pages(ctx, images.List(a.s.image, ofCluster(a.p.cluster)), images.ExtractImages)
+	for _, i := range found {
+		// Another project could share one with the same name and properties.
+		if image := a.imageOf(i); !image.Elsewhere {
+			all = append(all, image)
+		}
+	}
+	return all, fail(err, "listing images")
 }
 
-// Capture implements provider.Imager. Nova has no token for it, but creates the image's record before it answers, and refuses a second
-// request while it works. It deletes an image that has failed, so that one is begun again.
-func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*provisionrv1.BakedImage, error) {
-	name := provider.ImageName(request.MachineID)
-	s, unlock, err := p.lockMachine(ctx, request.MachineID)
+// Begin has no token, but Nova creates the image's record before it answers, and refuses a second request while it works. It deletes an
+// image that has failed, so that one is begun again.
+func (a imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
+	there, err := a.p.find(ctx, a.s, request.MachineID)
 	if err != nil {
-		return nil, provider.Uncertain(err)
-	}
-	defer unlock()
-	all, err := p.bakedImages(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	unfinished := provider.Unfinished(imagePoll, "openstack: image %s is being made", name)
-	if at := slices.IndexFunc(all, func(i images.Image) bool { return i.Name == name }); at >= 0 {
-		switch status := all[at].Status; status {
-		case images.ImageStatusActive:
-			return p.baked(s, &all[at]), nil
-		case images.ImageStatusKilled, images.ImageStatusDeactivated:
-			return nil, provider.Errorf(provider.Invalid, "openstack: image %s is %s", name, status)
-		}
-		return nil, unfinished
-	}
-	there, err := p.find(ctx, s, request.MachineID)
-	if err != nil {
-		return nil, provider.Uncertain(err)
+		return none, provider.Uncertain(err)
 	}
 	server, _ := there.main()
 	switch {
 	case server == nil || server.Status != "SHUTOFF":
-		return nil, provider.Unfinished(imagePoll, "openstack: machine %s has not powered off", request.MachineID)
+		return none, driver.ErrNotOff
 	case len(server.Image) == 0 || len(server.AttachedVolumes) > 0:
-		return nil, provider.Errorf(provider.Invalid, "openstack: machine %s has volumes, of which no image is made", request.MachineID)
+		return none, provider.Errorf(provider.Invalid, "openstack: machine %s has volumes, of which no image is made", request.MachineID)
 	}
 	// Labels are left out: Glance gives properties such as owner and visibility a meaning.
 	request.Labels = nil
-	err = servers.CreateImage(ctx, s.compute, server.ID, servers.CreateImageOpts{Name: name, Metadata: request.Tags(p.cluster)}).Err
-	if err != nil && code(err) != http.StatusConflict {
-		return nil, fail(err, "creating image "+name)
+	name := provider.ImageName(request.MachineID)
+	err = servers.CreateImage(ctx, a.s.compute, server.ID, servers.CreateImageOpts{Name: name, Metadata: request.Tags(a.p.cluster)}).Err
+	if code(err) == http.StatusConflict {
+		return none, nil
 	}
-	return nil, unfinished
+	return none, fail(err, "creating image "+name)
 }
 
-// Images implements provider.Imager.
-func (p *Provider) Images(ctx context.Context) (all []*provisionrv1.BakedImage, _ error) {
-	s, err := p.open(ctx)
+func (a imageAPI) Get(ctx context.Context, id string) (driver.Image, error) {
+	found, err := images.Get(ctx, a.s.image, url.PathEscape(id)).Extract()
 	if err != nil {
-		return nil, err
+		return driver.Image{}, fail(err, "looking at image "+id)
 	}
-	found, err := p.bakedImages(ctx, s)
-	for _, i := range found {
-		all = append(all, p.baked(s, &i))
-	}
-	return all, err
+	return a.imageOf(*found), nil
 }
 
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	s, err := p.open(ctx)
-	if err != nil {
-		return err
-	}
-	defer p.cache.Clear()
-	found, err := images.Get(ctx, s.image, url.PathEscape(id)).Extract()
-	switch {
-	case err != nil:
-		return ignoreMissing(err, "looking at image "+id)
-	case p.baked(s, found) == nil:
-		return provider.Errorf(provider.Invalid, "openstack: this cluster did not make image %s", id)
-	}
-	err = images.Delete(ctx, s.image, found.ID).ExtractErr()
+func (a imageAPI) Delete(ctx context.Context, image driver.Image) error {
+	err := images.Delete(ctx, a.s.image, image.ID).ExtractErr()
 	if code(err) == http.StatusConflict { // On Ceph, servers' disks are clones of their image.
-		return provider.Unfinished(time.Minute, "openstack: servers still use image %s", id)
+		return provider.Unfinished(time.Minute, "openstack: servers still use image %s", image.ID)
 	}
-	return provider.Uncertain(ignoreMissing(err, "deleting image "+id))
+	return fail(err, "deleting image "+image.ID)
 }

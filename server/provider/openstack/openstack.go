@@ -48,6 +48,7 @@ type Provider struct {
 	driver.Instances[*servers.Server]
 	provider.DiskKeeper
 	provider.FirewallGroups
+	provider.Imager
 
 	cluster string
 	spec    *provisionrv1.OpenstackProvider
@@ -99,6 +100,7 @@ func New(config Config) (*Provider, error) {
 		cluster: config.ClusterID, spec: spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()), getenv: os.Getenv, poll: minPoll,
 		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: outbound}
 	p.Instances, p.DiskKeeper = driver.NewInstances(p.connected), driver.Disks(p.connected)
 	return p, nil

@@ -30,6 +30,7 @@ type Config struct {
 type Provider struct {
 	machines.Host
 	provider.DiskKeeper
+	provider.Imager
 	config  Config
 	builder *image.Builder
 	fetcher *image.Fetcher
@@ -66,6 +67,7 @@ func New(config Config) (*Provider, error) {
 	}
 	p := &Provider{config: config, grace: provider.ShutdownGrace}
 	p.DiskKeeper = driver.Disks(driver.Opened(diskAPI{p}))
+	p.Imager = &driver.Imager{Open: p.openImages, Poll: time.Second}
 	var err error
 	if p.Host, err = machines.OpenHost(config.Site, config.Logger, p.linkName); err != nil {
 		return nil, err

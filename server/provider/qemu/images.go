@@ -1,6 +1,7 @@
 package qemu
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -11,10 +12,10 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/files"
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
@@ -111,53 +112,53 @@ func (p *Provider) linkBaked(id, dir string) (image.Image, error) {
 	return i, os.Link(filepath.Join(p.imageDir(id), rootDisk), i.Path)
 }
 
-// describeBaked returns fs.ErrNotExist for an image without a directory.
-func (p *Provider) describeBaked(machine string) (*provisionrv1.BakedImage, error) {
-	id := provider.ImageName(machine)
-	dir, err := os.Stat(p.imageDir(id))
-	if err != nil {
-		return nil, err
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct{ *Provider }
+
+func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
+
+func (p imageAPI) Get(_ context.Context, id string) (none driver.Image, _ error) {
+	path := p.imageDir(id)
+	if path == "" {
+		return none, nil
+	}
+	dir, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return none, provider.Errorf(provider.NotFound, "there is no image %s", id)
+	} else if err != nil {
+		return none, err
 	}
 	b, err := p.readBaked(id)
 	if err != nil && provider.KindOf(err) != provider.Invalid {
-		return nil, err
+		return none, host.Unknown("cannot read image "+id+": %w", err)
 	}
-	if b.Created.IsZero() {
-		b.Created = dir.ModTime()
-	}
-	out := &provisionrv1.BakedImage{Id: id, Key: b.Key, Machine: machine, Created: timestamppb.New(b.Created), Ready: err == nil}
-	if disk, err := os.Stat(filepath.Join(p.imageDir(id), rootDisk)); err == nil {
-		out.SizeGib = uint32((disk.Size() + 1<<30 - 1) >> 30)
+	tags := provider.Capture{MachineID: filepath.Base(path), Key: b.Key}.Tags("")
+	out := driver.Image{ID: id, Name: id, Tags: tags, Created: cmp.Or(b.Created, dir.ModTime()), Ready: err == nil}
+	if disk, err := os.Stat(filepath.Join(path, rootDisk)); err == nil {
+		out.Bytes = disk.Size()
 	}
 	return out, nil
 }
 
-// Capture implements provider.Imager.
-func (p *Provider) Capture(ctx context.Context, request provider.Capture) (*provisionrv1.BakedImage, error) {
+// Begin finishes the image, also after an interrupted call.
+func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
 	machine := request.MachineID
 	if !host.ValidID(machine) {
-		return nil, provider.Errorf(provider.Invalid, "there cannot be a machine %q", machine)
-	}
-	fail := func(err error) (*provisionrv1.BakedImage, error) {
-		return nil, host.Unknown("cannot make an image of machine "+machine+": %w", err)
+		return none, provider.Errorf(provider.Invalid, "there cannot be a machine %q", machine)
 	}
 	lock, err := p.Machines.Lock(ctx, machine)
 	if err != nil {
-		return fail(err)
+		return none, host.Unknown("cannot lock machine "+machine+": %w", err)
 	}
 	defer func() { _ = lock.Remove() }() // a leftover lock file is harmless
-	if b, err := p.readBaked(provider.ImageName(machine)); b.Key == "" && provider.KindOf(err) == provider.Invalid {
-		if err := p.capture(ctx, request); err != nil {
-			return fail(err)
-		}
-	} else if err != nil {
-		return fail(err)
+	b, err := p.readBaked(provider.ImageName(machine))
+	if b.Key == "" && provider.KindOf(err) == provider.Invalid {
+		err = p.capture(ctx, request)
 	}
-	made, err := p.describeBaked(machine)
 	if err != nil {
-		return fail(err)
+		return none, host.Unknown("cannot make an image of machine "+machine+": %w", err)
 	}
-	return made, nil
+	return p.Get(ctx, provider.ImageName(machine))
 }
 
 // capture makes the image of a machine whose QEMU has exited. The caller holds the machine's lock.
@@ -167,7 +168,7 @@ func (p *Provider) capture(ctx context.Context, request provider.Capture) error 
 	case err != nil:
 		return err
 	case at != ended:
-		return provider.Unfinished(time.Second, "machine %s has not powered off", request.MachineID)
+		return driver.ErrNotOff
 	case !r.Machine.ForImage:
 		return provider.Errorf(provider.Invalid, "machine %s was not launched for an image", request.MachineID)
 	case r.Process.Outlived():
@@ -197,29 +198,29 @@ func (p *Provider) capture(ctx context.Context, request provider.Capture) error 
 	return files.WriteJSON(filepath.Join(dir, imageFile), b)
 }
 
-// Images implements provider.Imager.
-func (p *Provider) Images(context.Context) (all []*provisionrv1.BakedImage, _ error) {
+// List leaves a machine's image to Begin, which looks under the lock.
+func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, _ error) {
+	if machineID != "" {
+		return nil, nil
+	}
 	entries, err := os.ReadDir(filepath.Join(p.config.DataDir, imagesDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, host.Unknown("cannot list images: %w", err)
 	}
 	for _, e := range entries {
-		switch i, err := p.describeBaked(e.Name()); {
+		switch i, err := p.Get(ctx, provider.ImageName(e.Name())); {
 		case err == nil:
 			all = append(all, i)
-		case !errors.Is(err, fs.ErrNotExist):
+		case provider.KindOf(err) != provider.NotFound:
 			return nil, host.Unknown("cannot list images: %w", err)
 		}
 	}
 	return all, nil
 }
 
-// DeleteImage implements provider.Imager. It waits for the machines that have a link, because until then no space would be freed.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	dir := p.imageDir(id)
-	if dir == "" {
-		return provider.Errorf(provider.Invalid, "%q is not a baked image of provider %s", id, p.config.Name)
-	}
+// Delete waits for the machines that have a link, because until then no space would be freed.
+func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
+	id, dir := i.ID, p.imageDir(i.ID)
 	lock, err := p.Machines.Lock(ctx, filepath.Base(dir))
 	if err != nil {
 		return host.Unknown("cannot delete image "+id+": %w", err)

@@ -238,6 +238,7 @@ func (c *Cloud) Provider(cluster string) *Provider {
 		c.limiter = provider.NewLimiter(provider.Bucket{Size: 1, Rate: c.CallsPerSecond}, c.Limits)
 	}
 	p := &Provider{cloud: c, cluster: cluster, limiter: c.limiter}
+	p.Imager = &driver.Imager{Open: p.openImages, Cluster: cluster, Poll: time.Second}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups}
 	return p
 }

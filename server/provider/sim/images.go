@@ -3,27 +3,28 @@ package sim
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // bakedImage is an image of a machine. Making it takes as long as a boot.
 type bakedImage struct {
-	cluster, key string
+	tags map[string]string
 	// from launched the machine.
 	from           *provisionrv1.LaunchRequest
 	created, ready time.Time
 }
 
-func (b *bakedImage) describe() *provisionrv1.BakedImage {
-	return &provisionrv1.BakedImage{
-		Id: provider.ImageName(b.from.GetMachineId()), Key: b.key, Machine: b.from.GetMachineId(), Created: timestamppb.New(b.created),
-		Ready: !time.Now().Before(b.ready), SizeGib: cmp.Or(b.from.GetHardware().GetDiskGib(), 8),
+func (b *bakedImage) describe() driver.Image {
+	name, busy := provider.ImageName(b.from.GetMachineId()), time.Now().Before(b.ready)
+	return driver.Image{
+		ID: name, Name: name, Tags: b.tags, Created: b.created, Ready: !busy, Busy: busy,
+		Bytes: int64(cmp.Or(b.from.GetHardware().GetDiskGib(), 8)) << 30,
 	}
 }
 
@@ -39,17 +40,10 @@ func (c *Cloud) PowerOff(machineID string) {
 func (c *Cloud) Images() (all []*provisionrv1.BakedImage) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.bakedBy("")
-}
-
-// bakedBy returns the images of a cluster, or all for "".
-func (c *Cloud) bakedBy(cluster string) (all []*provisionrv1.BakedImage) {
-	for _, b := range c.baked {
-		if cluster == "" || b.cluster == cluster {
-			all = append(all, b.describe())
-		}
+	for _, id := range slices.Sorted(maps.Keys(c.baked)) {
+		i := c.baked[id].describe()
+		all = append(all, i.Own(i.Tags[provider.TagCluster]))
 	}
-	slices.SortFunc(all, func(a, b *provisionrv1.BakedImage) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	return all
 }
 
@@ -65,50 +59,55 @@ func (c *Cloud) checkBaked(id, architecture string) error {
 	return nil
 }
 
-// Capture implements provider.Imager.
-func (p *Provider) Capture(ctx context.Context, r provider.Capture) (*provisionrv1.BakedImage, error) {
+// imageAPI implements driver.ImageAPI.
+type imageAPI struct{ *Provider }
+
+func (p *Provider) openImages(context.Context) (driver.ImageAPI, error) { return imageAPI{p}, nil }
+
+func (p imageAPI) Begin(ctx context.Context, r provider.Capture) (image driver.Image, err error) {
 	c, id := p.cloud, provider.ImageName(r.MachineID)
-	var image *provisionrv1.BakedImage
-	err := p.call(ctx, opCapture, r.MachineID, func() error {
-		if b := c.baked[id]; b == nil || b.cluster != p.cluster {
-			there := c.instancesOf(machineKey{p.cluster, r.MachineID})
-			if len(there) == 0 || there[0].State != provider.Stopped {
-				return provider.Unfinished(time.Second, "machine %s has not powered off", r.MachineID)
-			}
-			if c.baked == nil {
-				c.baked = map[string]*bakedImage{}
-			}
-			now := time.Now()
-			c.baked[id] = &bakedImage{cluster: p.cluster, key: r.Key, from: there[0].Request, created: now, ready: now.Add(c.BootTime)}
+	err = p.call(ctx, opCapture, r.MachineID, func() error {
+		there := c.instancesOf(machineKey{p.cluster, r.MachineID})
+		if len(there) == 0 || there[0].State != provider.Stopped {
+			return driver.ErrNotOff
+		}
+		if c.baked == nil {
+			c.baked = map[string]*bakedImage{}
+		}
+		if now := time.Now(); c.baked[id] == nil {
+			c.baked[id] = &bakedImage{tags: r.Tags(p.cluster), from: there[0].Request, created: now, ready: now.Add(c.BootTime)}
 		}
 		image = c.baked[id].describe()
 		return nil
 	})
-	switch {
-	case err != nil:
-		return nil, err
-	case !image.GetReady():
-		return nil, provider.Unfinished(time.Second, "image %s is being made", id)
-	}
-	return image, nil
+	return image, err
 }
 
-// Images implements provider.Imager.
-func (p *Provider) Images(ctx context.Context) (all []*provisionrv1.BakedImage, err error) {
-	err = p.call(ctx, opImages, "", func() error {
-		all = p.cloud.bakedBy(p.cluster)
+func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, err error) {
+	err = p.call(ctx, opImages, machineID, func() error {
+		for _, b := range p.cloud.baked {
+			all = append(all, b.describe())
+		}
 		return nil
 	})
 	return all, err
 }
 
-// DeleteImage implements provider.Imager.
-func (p *Provider) DeleteImage(ctx context.Context, id string) error {
-	return p.call(ctx, opDeleteImage, "", func() error {
-		if b := p.cloud.baked[id]; !provider.IsBaked(id) || b != nil && b.cluster != p.cluster {
-			return provider.Errorf(provider.Invalid, "this cluster did not make image %s", id)
+func (p imageAPI) Get(ctx context.Context, id string) (image driver.Image, err error) {
+	err = p.call(ctx, opImages, "", func() error {
+		if b := p.cloud.baked[id]; b != nil {
+			image = b.describe()
+		} else if provider.IsBaked(id) {
+			return provider.Errorf(provider.NotFound, "there is no image %s", id)
 		}
-		delete(p.cloud.baked, id)
+		return nil
+	})
+	return image, err
+}
+
+func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
+	return p.call(ctx, opDeleteImage, "", func() error {
+		delete(p.cloud.baked, image.ID)
 		return nil
 	})
 }

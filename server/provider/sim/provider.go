@@ -16,6 +16,7 @@ import (
 // Provider reaches a Cloud on behalf of one cluster.
 type Provider struct {
 	provider.FirewallGroups
+	provider.Imager
 
 	cloud   *Cloud
 	cluster string

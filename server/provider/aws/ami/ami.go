@@ -7,7 +7,6 @@ package ami
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,10 +15,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/ec2"
 	"github.com/aws/aws-sdk-go-v2/service/ec2/types"
 	"github.com/aws/smithy-go"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Poll is how often an unfinished image is worth asking about. One takes minutes.
@@ -45,114 +43,97 @@ func Input(instanceID, machineID string, tags []types.Tag) *ec2.CreateImageInput
 	}
 }
 
-// Begin starts an image. It returns Held if that worked, now or in an earlier call.
-func (s Store) Begin(ctx context.Context, in *ec2.CreateImageInput) error {
+// Create starts an image, unless an earlier call has.
+func (s Store) Create(ctx context.Context, in *ec2.CreateImageInput) error {
 	if _, err := s.EC2.CreateImage(ctx, in); err != nil && !hasCode(err, "InvalidAMIName.Duplicate") {
 		// This call may not see the instance yet.
 		return provider.Reclassify(s.Classify(ctx, "create image "+*in.Name, err), provider.Unknown, provider.NotFound)
 	}
-	return provider.Unfinished(Poll, "image %s is being made", *in.Name)
-}
-
-// Finished returns a machine's image if it is ready, and nil without an error if EC2 shows none.
-func (s Store) Finished(ctx context.Context, machineID string) (*provisionrv1.BakedImage, error) {
-	all, err := s.images(ctx, filter("name", provider.ImageName(machineID)))
-	for _, i := range all {
-		switch own := s.own(i); {
-		case own.GetMachine() != machineID:
-		case own.GetReady():
-			return own, nil
-		case i.State == types.ImageStatePending, i.State == types.ImageStateTransient:
-			return nil, provider.Unfinished(Poll, "image %s is being made", own.GetId())
-		case i.StateReason != nil:
-			return nil, provider.Errorf(provider.Invalid, "image %s has failed: %s", own.GetId(), awssdk.ToString(i.StateReason.Message))
-		default:
-			return nil, provider.Errorf(provider.Invalid, "image %s is %s", own.GetId(), i.State)
-		}
-	}
-	return nil, err
-}
-
-// List returns the images, and the snapshots of machines that have none.
-func (s Store) List(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
-	// Snapshots come first, so that those of an image that is begun meanwhile do not look lost.
-	snapshots, err := s.snapshots(ctx, filter("tag:"+provider.TagCluster, s.Cluster))
-	if err != nil {
-		return nil, err
-	}
-	images, err := s.images(ctx, filter("tag:"+provider.TagCluster, s.Cluster))
-	if err != nil {
-		return nil, err
-	}
-	byID, imaged := map[string]*provisionrv1.BakedImage{}, map[string]bool{}
-	for _, i := range images {
-		if own := s.own(i); own != nil {
-			byID[own.GetId()], imaged[own.GetMachine()] = own, true
-		}
-	}
-	for _, snapshot := range snapshots {
-		if machine := s.baker(snapshot); machine != "" && !imaged[machine] {
-			id := awssdk.ToString(snapshot.SnapshotId)
-			byID[id] = &provisionrv1.BakedImage{
-				Id: id, Key: tag(snapshot.Tags, provider.TagImage), Machine: machine,
-				Created: timestamppb.New(awssdk.ToTime(snapshot.StartTime)), SizeGib: uint32(awssdk.ToInt32(snapshot.VolumeSize)),
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Values(byID), func(a, b *provisionrv1.BakedImage) int { return strings.Compare(a.GetId(), b.GetId()) }), nil
-}
-
-// Delete deletes an image with its snapshots, or a snapshot that List has shown.
-func (s Store) Delete(ctx context.Context, id string) error {
-	if strings.HasPrefix(id, "snap-") {
-		return s.deleteLost(ctx, id)
-	}
-	// Without an owner, so that another account's image is refused and does not count as absent.
-	out, err := s.EC2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
-	if err != nil && !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Unavailable") {
-		return s.Classify(ctx, "find image "+id, err)
-	}
-	var own *provisionrv1.BakedImage
-	if err == nil {
-		at := slices.IndexFunc(out.Images, func(i types.Image) bool { return awssdk.ToString(i.ImageId) == id && !deregistered(i) })
-		if at >= 0 {
-			if own = s.own(out.Images[at]); own == nil {
-				return provider.Errorf(provider.Invalid, "this cluster did not make image %s", id)
-			}
-		}
-	}
-	snapshots, err := s.snapshots(ctx, filter("tag:"+provider.TagCluster, s.Cluster))
-	if err != nil {
-		return err
-	}
-	if own != nil {
-		_, err := s.EC2.DeregisterImage(ctx, &ec2.DeregisterImageInput{ImageId: &id})
-		if err != nil && !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Unavailable") {
-			return provider.Uncertain(s.Classify(ctx, "deregister image "+id, err))
-		}
-	}
-	for _, snapshot := range snapshots {
-		// If an earlier call has deregistered the image, only "Created by CreateImage(INSTANCE) for IMAGE" still names it.
-		machine, describes := s.baker(snapshot), slices.Contains(strings.Fields(awssdk.ToString(snapshot.Description)), id)
-		if machine != "" && (machine == own.GetMachine() || describes) {
-			if err := s.deleteSnapshot(ctx, awssdk.ToString(snapshot.SnapshotId)); err != nil {
-				return err
-			}
-		}
-	}
 	return nil
 }
 
-func (s Store) deleteLost(ctx context.Context, id string) error {
-	all, err := s.snapshots(ctx, filter("snapshot-id", id))
-	at := slices.IndexFunc(all, func(snapshot types.Snapshot) bool { return awssdk.ToString(snapshot.SnapshotId) == id })
-	switch {
-	case at < 0:
-		return err
-	case s.baker(all[at]) == "":
-		return provider.Errorf(provider.Invalid, "this cluster did not make snapshot %s", id)
+// List returns the images. If no machine is named, it adds the snapshots of machines that have none.
+func (s Store) List(ctx context.Context, machineID string) ([]driver.Image, error) {
+	if machineID != "" {
+		return s.images(ctx, s.ofCluster(), filter("name", provider.ImageName(machineID)))
 	}
-	return s.deleteSnapshot(ctx, id)
+	// Snapshots come first, so that those of an image that is begun meanwhile do not look lost.
+	snapshots, err := s.snapshots(ctx, s.ofCluster())
+	if err != nil {
+		return nil, err
+	}
+	images, err := s.images(ctx, s.ofCluster())
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Clone(images)
+	for _, snapshot := range snapshots {
+		lost := s.partOf(snapshot)
+		if !slices.ContainsFunc(images, func(i driver.Image) bool { return i.Name == lost.Name }) {
+			all = append(all, lost)
+		}
+	}
+	return all, nil
+}
+
+// Get returns an image, a snapshot that List has shown, or one that a deregistered image has left.
+func (s Store) Get(ctx context.Context, id string) (none driver.Image, _ error) {
+	by := filter("snapshot-id", id)
+	if !isSnapshot(id) {
+		// Without an owner, so that another account's image is refused and does not count as absent.
+		out, err := s.EC2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
+		if err == nil {
+			for _, i := range registered(out.Images) {
+				if i.ID == id {
+					return i, nil
+				}
+			}
+		} else if !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Unavailable") {
+			return none, provider.Uncertain(s.Classify(ctx, "find image "+id, err))
+		}
+		by = s.ofCluster()
+	}
+	snapshots, err := s.snapshots(ctx, by)
+	if err != nil {
+		return none, err
+	}
+	for _, snapshot := range snapshots {
+		// Only "Created by CreateImage(INSTANCE) for IMAGE" still names a deregistered image.
+		part, describes := s.partOf(snapshot), slices.Contains(strings.Fields(awssdk.ToString(snapshot.Description)), id)
+		if part.ID == id || part.Name != "" && describes {
+			return part, nil
+		}
+	}
+	return none, provider.Errorf(provider.NotFound, "there is no image %s", id)
+}
+
+// Delete deletes an image and all snapshots of its machine.
+func (s Store) Delete(ctx context.Context, image driver.Image) error {
+	snapshots, err := s.snapshots(ctx, s.ofCluster())
+	if err != nil {
+		return err
+	}
+	if isSnapshot(image.ID) {
+		err = s.deleteSnapshot(ctx, image.ID)
+	} else {
+		err = s.deregister(ctx, image.ID)
+	}
+	for _, snapshot := range snapshots {
+		if part := s.partOf(snapshot); err == nil && part.Name == image.Name && part.ID != image.ID {
+			err = s.deleteSnapshot(ctx, part.ID)
+		}
+	}
+	return err
+}
+
+func isSnapshot(id string) bool { return strings.HasPrefix(id, "snap-") }
+
+func (s Store) deregister(ctx context.Context, id string) error {
+	_, err := s.EC2.DeregisterImage(ctx, &ec2.DeregisterImageInput{ImageId: &id})
+	if hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Unavailable") {
+		return nil
+	}
+	return provider.Uncertain(s.Classify(ctx, "deregister image "+id, err))
 }
 
 func (s Store) deleteSnapshot(ctx context.Context, id string) error {
@@ -166,43 +147,53 @@ func (s Store) deleteSnapshot(ctx context.Context, id string) error {
 	}
 }
 
-// own describes an image of the cluster, or returns nil.
-func (s Store) own(i types.Image) *provisionrv1.BakedImage {
-	own := provider.OwnImage(s.Cluster, awssdk.ToString(i.Name), func(key string) string { return tag(i.Tags, key) })
-	if own == nil || deregistered(i) {
-		return nil
-	}
-	own.Id, own.Ready = awssdk.ToString(i.ImageId), i.State == types.ImageStateAvailable
-	if created, err := time.Parse(time.RFC3339, awssdk.ToString(i.CreationDate)); err == nil {
-		own.Created = timestamppb.New(created)
-	}
-	for _, m := range i.BlockDeviceMappings {
-		if m.Ebs != nil {
-			own.SizeGib += uint32(awssdk.ToInt32(m.Ebs.VolumeSize))
+// registered describes the images that are not deregistered.
+func registered(images []types.Image) (all []driver.Image) {
+	for _, i := range images {
+		image := driver.Image{
+			ID: awssdk.ToString(i.ImageId), Name: awssdk.ToString(i.Name), Tags: tagMap(i.Tags), Status: string(i.State),
+			Ready: i.State == types.ImageStateAvailable, Busy: i.State == types.ImageStatePending || i.State == types.ImageStateTransient,
+		}
+		image.Created, _ = time.Parse(time.RFC3339, awssdk.ToString(i.CreationDate)) // zero if unknown
+		if i.StateReason != nil {
+			image.Status = awssdk.ToString(i.StateReason.Message)
+		}
+		for _, m := range i.BlockDeviceMappings {
+			if m.Ebs != nil {
+				image.Bytes += int64(awssdk.ToInt32(m.Ebs.VolumeSize)) << 30
+			}
+		}
+		if i.State != types.ImageStateDeregistered {
+			all = append(all, image)
 		}
 	}
-	return own
+	return all
 }
 
-func deregistered(i types.Image) bool { return i.State == types.ImageStateDeregistered }
-
-// baker returns the machine of a snapshot that was made for an image of the cluster, or "".
-func (s Store) baker(snapshot types.Snapshot) string {
-	// A user's copy may have the tags. Its description begins "[Copied".
-	if tag(snapshot.Tags, provider.TagCluster) != s.Cluster || strings.HasPrefix(awssdk.ToString(snapshot.Description), "[Copied") {
-		return ""
+// partOf describes a snapshot. If it was made for an image of the cluster, it has that image's name.
+func (s Store) partOf(snapshot types.Snapshot) driver.Image {
+	part := driver.Image{
+		ID: awssdk.ToString(snapshot.SnapshotId), Tags: tagMap(snapshot.Tags),
+		Created: awssdk.ToTime(snapshot.StartTime), Bytes: int64(awssdk.ToInt32(snapshot.VolumeSize)) << 30,
 	}
-	return tag(snapshot.Tags, provider.TagBaker)
+	// A user's copy may have the tags.
+	copied := strings.HasPrefix(awssdk.ToString(snapshot.Description), "[Copied")
+	if machine := part.Tags[provider.TagBaker]; machine != "" && part.Tags[provider.TagCluster] == s.Cluster && !copied {
+		part.Name = provider.ImageName(machine)
+	}
+	return part
 }
 
-func (s Store) images(ctx context.Context, by types.Filter) (all []types.Image, _ error) {
-	in := &ec2.DescribeImagesInput{Owners: []string{"self"}, Filters: []types.Filter{by}, MaxResults: new(int32(pageSize))}
+func (s Store) ofCluster() types.Filter { return filter("tag:"+provider.TagCluster, s.Cluster) }
+
+func (s Store) images(ctx context.Context, by ...types.Filter) (all []driver.Image, _ error) {
+	in := &ec2.DescribeImagesInput{Owners: []string{"self"}, Filters: by, MaxResults: new(int32(pageSize))}
 	for pages := ec2.NewDescribeImagesPaginator(s.EC2, in); pages.HasMorePages(); {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return nil, provider.Uncertain(s.Classify(ctx, "list baked images", err))
 		}
-		all = append(all, page.Images...)
+		all = append(all, registered(page.Images)...)
 	}
 	return all, nil
 }
@@ -223,11 +214,12 @@ func filter(name, value string) types.Filter {
 	return types.Filter{Name: &name, Values: []string{value}}
 }
 
-func tag(tags []types.Tag, key string) string {
-	if at := slices.IndexFunc(tags, func(t types.Tag) bool { return awssdk.ToString(t.Key) == key }); at >= 0 {
-		return awssdk.ToString(tags[at].Value)
+func tagMap(tags []types.Tag) map[string]string {
+	all := map[string]string{}
+	for _, t := range tags {
+		all[awssdk.ToString(t.Key)] = awssdk.ToString(t.Value)
 	}
-	return ""
+	return all
 }
 
 func hasCode(err error, codes ...string) bool {
