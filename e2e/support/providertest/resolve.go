@@ -66,6 +66,20 @@ func (r *run) resolveType(t *testing.T, p provider.Provider) {
 			t.Errorf("type %s came to %s", known, name(c))
 		}
 	}
+	first := r.resolve(t, p, w)[0]
+	if first.GetZone() != "" {
+		zonal := proto.CloneOf(w)
+		zonal.Placement = cmp.Or(zonal.Placement, &provisionrv1.Placement{})
+		zonal.Placement.Zones = []string{first.GetZone()}
+		once := r.resolve(t, p, zonal)
+		zonal.Placement.Zones = append(zonal.Placement.Zones, first.GetZone())
+		if twice := r.resolve(t, p, zonal); !equal(once, twice) {
+			t.Errorf("a zone that is named twice came to %v, want %v", twice, once)
+		}
+	}
+	w.Hardware.Cpus = first.GetCpus() + 1
+	_, err := p.Resolve(t.Context(), w)
+	wants(t, "Resolve of a type with too few processors", err, provider.Invalid)
 	w.Hardware.Types = []string{known[:len(known)-1]}
 	r.typo(t, p, w, "a machine type", known)
 }

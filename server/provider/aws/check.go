@@ -62,7 +62,7 @@ func (c *checkup) subnets(ctx context.Context, more int) {
 	n, err := c.routedNetwork(ctx, c.wish.GetNetwork())
 	var subnets []subnet
 	if err == nil {
-		subnets, err = c.places(ctx, n, c.wish.GetPlacement())
+		subnets, err = n.places(c.wish.GetPlacement())
 	}
 	if err != nil {
 		c.findings.Unknown(provider.Quota, addresses, err.Error())

@@ -70,7 +70,7 @@ func (c *checkup) vCPUs(ctx context.Context, running []types.Instance, more int)
 	}
 	cpus := map[types.InstanceType]int64{}
 	for _, t := range all {
-		cpus[types.InstanceType(t.name)] = int64(t.cpus)
+		cpus[t.InstanceType] = int64(typeOf(t, nil).CPUs)
 	}
 	var used int64
 	for _, i := range running {

@@ -339,8 +339,8 @@ func TestUnsaid(t *testing.T) {
 	if got := imageOf(types.Image{ImageId: pointer("ami-1")}); got.rootDevice != usualRootDevice || imageProblem(types.Image{}, "arm64") != "" {
 		t.Errorf("an image of which nothing is known is %v", got)
 	}
-	bare := typeOf(types.InstanceTypeInfo{InstanceType: "m5.large"})
-	if !bare.current || !bare.spot || !bare.demand || suits(bare, nil, "amd64") != nil {
+	bare := typeOf(types.InstanceTypeInfo{InstanceType: "m5.large"}, nil)
+	if special(types.InstanceTypeInfo{}) || bare.NoSpot || bare.NoOnDemand || bare.Unfit != "" {
 		t.Errorf("a type of which nothing is known is %+v", bare)
 	}
 	have := rulesOf([]types.IpPermission{{IpProtocol: pointer("tcp"), UserIdGroupPairs: []types.UserIdGroupPair{{GroupId: pointer("sg-1"), UserId: pointer("123")}}}}, "")

@@ -79,18 +79,6 @@ func TestFirstSpotInstance(t *testing.T) {
 	}
 }
 
-// TestFallbackHasItsShare: with many types and zones there are as many choices on demand.
-func TestFallbackHasItsShare(t *testing.T) {
-	var types []machineType
-	for range 30 {
-		types = append(types, machineType{spot: true, demand: true})
-	}
-	choices := choicesOf(&provisionrv1.Choice{}, types, []subnet{{zone: "a"}, {zone: "b"}, {zone: "c"}}, nil, &provisionrv1.Wish{Spot: &provisionrv1.Spot{Fallback: true}})
-	if len(choices) != choiceLimit || choices[choiceLimit/2].GetSpot() {
-		t.Errorf("%d choices, the middle one is %v", len(choices), choices[len(choices)/2])
-	}
-}
-
 // TestWhyItEnded: EC2's reason is the only evidence of an instance that never ran.
 func TestWhyItEnded(t *testing.T) {
 	c := startCloud(t, ec2test.Config{})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -17,17 +16,11 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-const (
-	// choiceLimit bounds an offer: after 64 choices without capacity, waiting is better than trying more.
-	choiceLimit = 64
-	// extraRootGiB is the key in Choice.extra of the root disk's size: the image's is not known at launch any more.
-	extraRootGiB = "root-gib"
-	// The price classes of a choice.
-	onDemand = "on-demand"
-	atSpot   = "spot"
-)
+// extraRootGiB is the key in Choice.extra of the root disk's size: the image's is not known at launch any more.
+const extraRootGiB = "root-gib"
 
 // Resolve implements provider.Provider. EC2's API does not report the vCPU quota, so only Check and a launch detect that it is exceeded.
 func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
@@ -60,7 +53,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	machineTypes, why, err := api.findTypes(ctx, hardware, goarch, wish.GetSpot() != nil)
+	machineTypes, err := api.findTypes(ctx, wish)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +61,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	places, err := api.places(ctx, network, placement)
+	places, err := network.places(placement)
 	if err != nil {
 		return nil, err
 	}
@@ -84,9 +77,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	base := &provisionrv1.Choice{
-		Image: img.id, ImageName: img.name, RootDevice: img.rootDevice, Network: network.id, Architecture: goarch,
-	}
+	base := &provisionrv1.Choice{Image: img.id, ImageName: img.name, RootDevice: img.rootDevice, Network: network.id}
 	further, err := api.extraGroups(ctx, network.id, placement.GetFirewallGroups())
 	if err != nil {
 		return nil, err
@@ -97,13 +88,21 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if root > 0 {
 		base.Extra = map[string]string{extraRootGiB: strconv.FormatUint(uint64(root), 10)}
 	}
-	choices := choicesOf(base, machineTypes, places, offered, wish)
+	for i, t := range machineTypes {
+		for _, at := range places {
+			if len(offered) == 0 || offered[at.zone][t.Name] {
+				machineTypes[i].Places = append(machineTypes[i].Places, driver.Place{Zone: at.zone, Subnet: at.id})
+			}
+		}
+	}
+	choices := driver.Shorten(driver.Choices(wish, machineTypes, base))
 	if len(choices) == 0 {
 		return nil, p.offeredNowhere(machineTypes, places, offered)
 	}
 	offer := &provisionrv1.Offer{Choices: choices, Warnings: append(warnings, unchecked...)}
-	if why != "" {
-		offer.Notes = []string{why}
+	if len(hardware.GetTypes()) == 0 {
+		offer.Notes = []string{"type " + machineTypes[0].Name +
+			": probably the cheapest that fits, judged by size, since hardware.types is empty (EC2 lists no prices)"}
 	}
 	if !api.foreign && !network.named && places[0].exit == exitUnknown {
 		offer.Notes = append(offer.Notes, unreadRoutes)
@@ -111,48 +110,13 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	return offer, nil
 }
 
-// choicesOf returns the launch choices, ordered by type and then by place. Spot choices come before their on-demand fallbacks.
-//
-// Without any offerings, every type counts as offered everywhere.
-func choicesOf(base *provisionrv1.Choice, all []machineType, places []subnet, offered map[string]map[string]bool, wish *provisionrv1.Wish) []*provisionrv1.Choice {
-	var choices []*provisionrv1.Choice
-	// Reserve half of the choices for the on-demand fallback.
-	limit := choiceLimit
-	if wish.GetSpot().GetFallback() {
-		limit /= 2
-	}
-	for _, spot := range provider.SpotOrder(wish) {
-		first := len(choices)
-		for _, t := range all {
-			if spot && !t.spot || !spot && !t.demand || wish.GetPlacement().GetIpv6() && !t.ipv6 {
-				continue
-			}
-			for _, at := range places {
-				if len(offered) > 0 && !offered[at.zone][t.name] || len(choices)-first == limit {
-					continue
-				}
-				c := &provisionrv1.Choice{
-					Image: base.GetImage(), ImageName: base.GetImageName(), RootDevice: base.GetRootDevice(), Network: base.GetNetwork(),
-					Architecture: base.GetArchitecture(), Groups: slices.Clone(base.GetGroups()), Extra: maps.Clone(base.GetExtra()),
-					Type: t.name, TypeName: t.name, Zone: at.zone, Subnet: at.id, Cpus: t.cpus, MemoryMib: t.memory, PriceClass: onDemand,
-				}
-				if spot {
-					c.Spot, c.MaxPrice, c.PriceClass = true, wish.GetSpot().GetMaxPrice(), atSpot
-				}
-				choices = append(choices, c)
-			}
-		}
-	}
-	return choices
-}
-
 // offeredNowhere returns the error for types that none of the zones offers.
-func (p *Provider) offeredNowhere(all []machineType, places []subnet, offered map[string]map[string]bool) error {
+func (p *Provider) offeredNowhere(all []driver.Type, places []subnet, offered map[string]map[string]bool) error {
 	var names, zones, has []string
 	for _, t := range all {
-		names = append(names, t.name)
+		names = append(names, t.Name)
 		for zone, offers := range offered {
-			if offers[t.name] && !slices.Contains(has, zone) {
+			if offers[t.Name] && !slices.Contains(has, zone) {
 				has = append(has, zone)
 			}
 		}
@@ -168,26 +132,21 @@ func (p *Provider) offeredNowhere(all []machineType, places []subnet, offered ma
 }
 
 // places returns the subnets that the placement allows, in order of preference.
-func (p *connected) places(ctx context.Context, n network, placement *provisionrv1.Placement) ([]subnet, error) {
+func (n network) places(placement *provisionrv1.Placement) ([]subnet, error) {
 	var known []string
 	subnets := n.subnetsFor(placement)
 	for _, s := range subnets {
 		known = append(known, s.zone)
 	}
-	wanted := placement.GetZones()
-	if len(wanted) == 0 {
-		wanted = slices.Compact(slices.Clone(known))
+	wanted, err := driver.Zones(placement.GetZones(), slices.Compact(known))
+	if err != nil {
+		return nil, provider.Errorf(provider.Invalid, "network %s has no subnet to use in one of placement.zones: %w", n.id, err)
 	}
 	var places []subnet
-	for i, zone := range wanted {
-		if slices.Contains(wanted[:i], zone) {
-			continue
-		}
-		if !slices.Contains(known, zone) {
-			return nil, p.unknownZone(ctx, n, zone, known)
-		}
+	for _, zone := range wanted {
 		for _, s := range subnets {
-			if s.zone == zone && (s.ipv6 || !placement.GetIpv6()) {
+			listed := slices.ContainsFunc(places, func(other subnet) bool { return other.id == s.id })
+			if s.zone == zone && !listed && (s.ipv6 || !placement.GetIpv6()) {
 				places = append(places, s)
 			}
 		}
@@ -196,18 +155,6 @@ func (p *connected) places(ctx context.Context, n network, placement *provisionr
 		return nil, provider.Errorf(provider.Invalid, "no subnet of network %s in %s has an ipv6 range", n.id, strings.Join(wanted, ", "))
 	}
 	return places, nil
-}
-
-// unknownZone returns the error for a zone that does not exist, or in which the network has no subnet.
-func (p *connected) unknownZone(ctx context.Context, n network, zone string, known []string) error {
-	offered, err := p.offerings(ctx)
-	if err != nil {
-		return err
-	}
-	if _, exists := offered[zone]; exists {
-		return provider.Errorf(provider.Invalid, "network %s has no subnet to use in zone %s, but in %s", n.id, zone, strings.Join(slices.Compact(known), ", "))
-	}
-	return unknownName("zone", zone, append(slices.Sorted(maps.Keys(offered)), known...))
 }
 
 // checkNames checks that the placement's key pair and placement group exist. A failed lookup is only a warning.

@@ -149,8 +149,8 @@ func (p *Provider) checkQuotas(ctx context.Context, f *provider.Findings, w *pro
 	}
 	for _, s := range sizes {
 		if s.name == choice.GetType() {
-			for _, n := range s.needs(quotas, choice.GetSpot(), count) {
-				f.Room(n.quota, n.used, n.limit, n.more, raiseQuota)
+			for _, n := range s.needs(quotas, choice.GetSpot()) {
+				f.Room(n.Name, n.Used, n.Limit, n.Each*count, raiseQuota)
 			}
 		}
 	}

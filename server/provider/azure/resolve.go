@@ -11,6 +11,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // The keys of Choice.extra.
@@ -32,7 +33,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(p.checkZones(w, sizes), checkDisks(w.GetHardware())); err != nil {
+	if err := cmp.Or(checkZones(w, sizes), checkDisks(w.GetHardware())); err != nil {
 		return nil, err
 	}
 	if err := p.checkPlacement(ctx, w.GetPlacement()); err != nil {
@@ -77,19 +78,15 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 }
 
 // checkZones returns Invalid for a zone in which the subscription can have no machine.
-func (p *Provider) checkZones(w *provisionrv1.Wish, sizes []size) error {
+func checkZones(w *provisionrv1.Wish, sizes []size) error {
 	var known []string
 	for _, s := range sizes {
 		known = append(known, s.zones...)
 	}
 	slices.Sort(known)
 	known = slices.DeleteFunc(slices.Compact(known), func(zone string) bool { return zone == "" })
-	for _, zone := range w.GetPlacement().GetZones() {
-		if !slices.Contains(known, zone) {
-			return invalid("there is no zone %s in %s, which has %s", zone, p.region, cmp.Or(strings.Join(known, ", "), "none"))
-		}
-	}
-	return nil
+	_, err := driver.Zones(w.GetPlacement().GetZones(), known)
+	return err
 }
 
 // checkPlacement returns Invalid if the placement group or the identity does not exist.
@@ -179,8 +176,11 @@ func (m market) offer(count int64) (*provisionrv1.Offer, error) {
 	offer := &provisionrv1.Offer{}
 	var short string
 	for _, spot := range provider.SpotOrder(w) {
+		shortage := func(t provider.MachineType) string {
+			return driver.Shortage(named[t.Name].needs(m.quotas, spot), count)
+		}
 		unavailable := func(t provider.MachineType) bool {
-			return spot && !named[t.Name].has("LowPriorityCapable") || named[t.Name].shortage(m.quotas, spot, count) != ""
+			return spot && !named[t.Name].has("LowPriorityCapable") || shortage(t) != ""
 		}
 		picked := slices.DeleteFunc(slices.Clone(best), unavailable)
 		if len(h.GetTypes()) == 0 {
@@ -188,7 +188,7 @@ func (m market) offer(count int64) (*provisionrv1.Offer, error) {
 			picked, _ = provider.PickTypes(left, h) // none may be left
 		}
 		for _, t := range best {
-			short = cmp.Or(short, named[t.Name].shortage(m.quotas, spot, count))
+			short = cmp.Or(short, shortage(t))
 		}
 		for _, t := range picked {
 			m.add(offer, named[t.Name], t, spot)
@@ -218,16 +218,8 @@ func (m market) add(offer *provisionrv1.Offer, s size, t provider.MachineType, s
 	if security := m.image.feature("SecurityType"); security == string(armcompute.SecurityTypesTrustedLaunch) {
 		extra[extraSecurity] = security
 	}
-	for _, zone := range s.zonesFor(m.wish) {
-		c := &provisionrv1.Choice{
-			Image: m.image.id, ImageName: m.image.id, Type: t.Name, TypeName: t.Name, Zone: zone, Architecture: t.Architecture,
-			Cpus: t.CPUs, MemoryMib: t.MemoryMiB, PriceClass: "on-demand", Extra: extra,
-		}
-		if spot {
-			c.Spot, c.PriceClass, c.MaxPrice = true, "spot", m.wish.GetSpot().GetMaxPrice()
-		}
-		offer.Choices = append(offer.Choices, c)
-	}
+	sold := driver.Type{MachineType: t, Places: driver.Places(s.zonesFor(m.wish)), Extra: extra}
+	offer.Choices = append(offer.Choices, sold.Choices(m.wish, &provisionrv1.Choice{Image: m.image.id, ImageName: m.image.id}, spot)...)
 	for _, disk := range armcompute.PossibleStorageAccountTypesValues() {
 		if premium(string(disk)) && !s.has("PremiumIO") {
 			offer.Misfits = append(offer.Misfits, &provisionrv1.Misfit{Type: t.Name, DiskType: string(disk)})

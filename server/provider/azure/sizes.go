@@ -13,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // general matches the burstable, general, memory and compute families with premium storage, and captures family, local disk and
@@ -147,18 +148,11 @@ func (p *Provider) quotas(ctx context.Context) (map[string]usage, error) {
 	return quotas, err
 }
 
-// need is what machines take of a quota.
-type need struct {
-	quota string
-	usage
-	more int64
-}
-
-// needs returns what count machines of the size take of the known quotas. Spot machines count towards no family ("vCPU quotas").
-func (s size) needs(quotas map[string]usage, spot bool, count int64) (all []need) {
+// needs returns what a machine of the size takes of the known quotas. Spot machines count towards no family ("vCPU quotas").
+func (s size) needs(quotas map[string]usage, spot bool) (all []driver.Quota) {
 	add := func(quota string, each int64) {
 		if u, ok := quotas[strings.ToLower(quota)]; ok {
-			all = append(all, need{quota, u, each * count})
+			all = append(all, driver.Quota{Name: quota, Used: u.used, Limit: u.limit, Each: each})
 		}
 	}
 	cpus := int64(s.number("vCPUs"))
@@ -170,14 +164,4 @@ func (s size) needs(quotas map[string]usage, spot bool, count int64) (all []need
 	}
 	add("virtualMachines", 1)
 	return all
-}
-
-// shortage says which quota has no room for count machines of the size, or returns "".
-func (s size) shortage(quotas map[string]usage, spot bool, count int64) string {
-	for _, n := range s.needs(quotas, spot, count) {
-		if n.used+n.more > n.limit {
-			return fmt.Sprintf("%s needs %d more of %s, of which %d of %d are in use", s.name, n.more, n.quota, n.used, n.limit)
-		}
-	}
-	return ""
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/permissions"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -153,9 +154,9 @@ func (p *Provider) checkQuotas(ctx context.Context, api *compute.Service, f *pro
 	region, zones, err := p.regionAndZones(ctx, api, w)
 	if err == nil && choice == nil {
 		// The quota may be the very reason why Resolve failed.
-		var types []zonalType
-		if types, _, err = p.hardware(ctx, api, w, zones); err == nil {
-			choice = &provisionrv1.Choice{Type: types[0].Name, Cpus: uint32(types[0].GuestCpus), Spot: w.GetSpot() != nil}
+		var types []driver.Type
+		if types, err = p.hardware(ctx, api, w, zones); err == nil {
+			choice = &provisionrv1.Choice{Type: types[0].Name, Cpus: types[0].CPUs, Spot: w.GetSpot() != nil}
 		}
 	}
 	var existing int64

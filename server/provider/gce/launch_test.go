@@ -216,8 +216,8 @@ func TestTypesAndTheirDisks(t *testing.T) {
 	h.SetQuota(gcetest.Region, "SSD_TOTAL_GB", 5)
 	h.SetQuota(gcetest.Region, "HDB_TOTAL_GB", 5)
 	for want, hardware := range map[string]*provisionrv1.Hardware{
-		"SSD_TOTAL_GB is limited": {Types: []string{"c3-standard-4"}},
-		"HDB_TOTAL_GB is limited": {Types: []string{"n4-standard-80"}},
+		"SSD_TOTAL_GB: 10 more are needed": {Types: []string{"c3-standard-4"}},
+		"HDB_TOTAL_GB: 10 more are needed": {Types: []string{"n4-standard-80"}},
 		"does not support disks of type hyperdisk-balanced: use pd-balanced": {
 			Types: []string{"e2-medium"}, RootDisk: &provisionrv1.Disk{Type: "hyperdisk-balanced"},
 		},

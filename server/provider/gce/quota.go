@@ -3,8 +3,8 @@ package gce
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -12,6 +12,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -26,41 +27,30 @@ const (
 func (p *Provider) withinQuota(ctx context.Context, api *compute.Service, region *compute.Region, w *provisionrv1.Wish,
 	image *compute.Image, all []*provisionrv1.Choice) ([]*provisionrv1.Choice, error) {
 	count := int64(max(1, w.GetCount()))
-	choices, short := fitting(region, w, image, all, count)
+	limits := byMetric(region.Quotas)
+	quotas := func(c *provisionrv1.Choice) (all []driver.Quota) {
+		one := needs(limits, w, image.DiskSizeGb, c)
+		for _, metric := range slices.Sorted(maps.Keys(one)) {
+			// A limit is a float, and one that no int64 holds is none.
+			if q := limits[metric]; q != nil && q.Limit < math.MaxInt64 {
+				all = append(all, driver.Quota{Name: metric, Used: int64(q.Usage), Limit: int64(q.Limit), Each: one[metric]})
+			}
+		}
+		return all
+	}
+	choices, short := driver.WithinQuota(all, count, quotas)
 	if len(choices) == 0 && count > 1 {
 		// The count includes existing machines, which are already part of the usage.
 		existing, err := p.machinesOf(ctx, api, w.GetPool())
 		if err != nil {
 			return nil, err
 		}
-		choices, short = fitting(region, w, image, all, max(0, count-existing))
+		choices, short = driver.WithinQuota(all, count-existing, quotas)
 	}
 	if len(choices) == 0 {
 		return nil, provider.Errorf(provider.QuotaExceeded, "gce: the quota of region %s in project %s does not allow this: %s", p.region, p.project, short)
 	}
-	return choices[:min(len(choices), maxChoices)], nil
-}
-
-// fitting returns the choices that the quota allows for count machines, and the reason for the first rejected choice.
-func fitting(region *compute.Region, w *provisionrv1.Wish, image *compute.Image, all []*provisionrv1.Choice,
-	count int64) (choices []*provisionrv1.Choice, short string) {
-	quotas := byMetric(region.Quotas)
-	for _, c := range all {
-		missing := ""
-		one := needs(quotas, w, image.DiskSizeGb, c)
-		for _, metric := range slices.Sorted(maps.Keys(one)) {
-			q, need := quotas[metric], float64(one[metric]*count)
-			if missing == "" && q != nil && need > 0 && q.Limit >= 0 && q.Limit-q.Usage < need {
-				missing = fmt.Sprintf("%s is limited to %g, of which %g are used and %g more are needed", metric, q.Limit, q.Usage, need)
-			}
-		}
-		if missing == "" {
-			choices = append(choices, c)
-		} else if short == "" {
-			short = missing
-		}
-	}
-	return choices, short
+	return choices, nil
 }
 
 // needs returns the usage of one machine by quota metric. The caller ignores metrics that the region does not report.

@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"google.golang.org/api/compute/v1"
+	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -21,8 +23,6 @@ const (
 	diskExtra = "disk_type"
 	// ipv6AccessExtra is set if the machine's IPv6 address is public, and startupExtra is the version of the startup script.
 	ipv6AccessExtra, startupExtra = "ipv6_access", "startup_script"
-	// maxChoices of an offer.
-	maxChoices = 64
 )
 
 // Resolve implements provider.Provider.
@@ -56,32 +56,39 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if err != nil {
 		return nil, err
 	}
-	types, why, err := p.hardware(ctx, api, w, zones)
+	types, err := p.hardware(ctx, api, w, zones)
 	if err != nil {
 		return nil, err
 	}
-	offer := &provisionrv1.Offer{Notes: why}
+	offer := &provisionrv1.Offer{}
+	if len(w.GetHardware().GetTypes()) == 0 {
+		offer.Notes = []string{"type " + types[0].Name + ": probably the cheapest that fits, judged by size and family, " +
+			"since hardware.types is empty (the Compute Engine API lists no prices)"}
+	}
 	if w.GetSpot().GetMaxPrice() != "" {
 		offer.Warnings = append(offer.Warnings, "Google has no maximum price for spot instances: max_price is ignored")
+		w = proto.CloneOf(w)
+		w.Spot.MaxPrice = ""
 	}
-	var all []*provisionrv1.Choice
-	for _, spot := range provider.SpotOrder(w) {
-		for _, subnet := range subnetsOf(network, w) {
-			for _, t := range types {
-				all = append(all, p.choice(w, image, network, subnet, t, policy, spot))
-			}
-		}
+	var bases []*provisionrv1.Choice
+	for _, subnet := range subnetsOf(network, w) {
+		bases = append(bases, &provisionrv1.Choice{
+			Image: path(image.SelfLink), ImageName: image.Name, Network: path(network.SelfLink), Subnet: path(subnet.SelfLink),
+			Groups: p.tagsOf(w), Extra: extraOf(w, subnet, policy),
+		})
 	}
+	all := driver.Choices(w, types, bases...)
 	if len(all) == 0 {
 		return nil, provider.Errorf(provider.Invalid, "gce: no subnetwork of network %s in %s has what placement asks for: IPv6, or IPv4 for a public address", network.Name, p.region)
 	}
 	if offer.Choices, err = p.withinQuota(ctx, api, region, w, image, all); err != nil {
 		return nil, err
 	}
-	if left := len(all) - len(offer.Choices); left > 0 && len(offer.Choices) < maxChoices {
+	if left := len(all) - len(offer.Choices); left > 0 {
 		offer.Warnings = append(offer.Warnings, fmt.Sprintf("the quota of %s does not allow %d of %d choices", p.region, left, len(all)))
 	}
 	offer.Warnings = append(offer.Warnings, p.egressWarnings(ctx, api, w, network)...)
+	offer.Choices = driver.Shorten(offer.Choices)
 	offer.Misfits = misfits(offer.Choices)
 	return offer, nil
 }
@@ -105,15 +112,8 @@ func subnetsOf(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 	})
 }
 
-func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network, subnet *compute.Subnetwork, t zonalType, policy string, spot bool) *provisionrv1.Choice {
-	c := &provisionrv1.Choice{
-		Image: path(image.SelfLink), ImageName: image.Name, Type: t.Name, TypeName: t.Name, Zone: t.zone, Network: path(n.SelfLink), Subnet: path(subnet.SelfLink),
-		Groups: p.tagsOf(w), Spot: spot, Architecture: architectureOf(w),
-		Cpus: uint32(t.GuestCpus), MemoryMib: uint32(t.MemoryMb), PriceClass: "on-demand",
-	}
-	if spot {
-		c.PriceClass = "spot"
-	}
+// extraOf returns the part of Choice.extra that all types have.
+func extraOf(w *provisionrv1.Wish, subnet *compute.Subnetwork, policy string) map[string]string {
 	extra := map[string]string{startupExtra: startupVersion}
 	if policy != "" {
 		extra[policyExtra] = policy
@@ -124,14 +124,7 @@ func (p *Provider) choice(w *provisionrv1.Wish, image *compute.Image, n *network
 	if publicIPv6(w, subnet) {
 		extra[ipv6AccessExtra] = subnet.Ipv6AccessType
 	}
-	if cannotMigrate(t.MachineType) {
-		extra[maintenanceExtra] = "TERMINATE"
-	}
-	if usual := defaultDiskType(t.Name); usual != "" {
-		extra[diskExtra] = usual
-	}
-	c.Extra = extra
-	return c
+	return extra
 }
 
 // regionAndZones returns the region with its current quotas, and the zones to use in order.
@@ -144,19 +137,11 @@ func (p *Provider) regionAndZones(ctx context.Context, api *compute.Service, w *
 	if err != nil {
 		return nil, nil, err
 	}
-	zones := w.GetPlacement().GetZones()
-	if len(zones) == 0 {
-		zones = known
-	}
-	for _, zone := range zones {
-		if !slices.Contains(known, zone) {
-			return nil, nil, p.unknownName("zone", zone, "region "+p.region, known, nil)
-		}
-	}
-	if len(zones) == 0 {
+	if len(known) == 0 {
 		return nil, nil, provider.Errorf(provider.Invalid, "gce: region %s has no zones", p.region)
 	}
-	return region, zones, nil
+	zones, err := driver.Zones(w.GetPlacement().GetZones(), known)
+	return region, zones, err
 }
 
 func (p *Provider) regionOf(ctx context.Context, api *compute.Service) (*compute.Region, error) {

@@ -38,7 +38,7 @@ func TestResolve(t *testing.T) {
 			[]string{"c3-standard-4 a spot", "c3-standard-4 a"}, ""},
 		{"arm64", wish(hardware(&provisionrv1.Hardware{Architecture: "arm64", Cpus: 2})), []string{"t2a-standard-2 a", "t2a-standard-2 b", "t2a-standard-2 c"}, ""},
 		{"a type of another architecture", wish(hardware(&provisionrv1.Hardware{Types: []string{"t2a-standard-1"}})), []string{"arm64"}, provider.Invalid},
-		{"too much", wish(hardware(&provisionrv1.Hardware{Cpus: 1000})), []string{"no machine type"}, provider.Invalid},
+		{"too much", wish(hardware(&provisionrv1.Hardware{Cpus: 1000})), []string{"no general machine type"}, provider.Invalid},
 		{"a type too small", wish(hardware(&provisionrv1.Hardware{Types: []string{"e2-micro"}, MemoryMib: 2048})), []string{"less than"}, provider.Invalid},
 		{"a root disk too small", wish(hardware(&provisionrv1.Hardware{DiskGib: 5})), []string{"no room for image"}, provider.Invalid},
 		{"key pair", wish(func(w *provisionrv1.Wish) { w.Placement = &provisionrv1.Placement{KeyPair: "me"} }), []string{"key pairs"}, provider.Invalid},
@@ -107,7 +107,8 @@ func TestQuota(t *testing.T) {
 		t.Errorf("one family is short: %v, %v", offer, err)
 	}
 	h.SetQuota(gcetest.Region, "CPUS", 4)
-	if _, err = p.Resolve(t.Context(), n2); provider.KindOf(err) != provider.QuotaExceeded || !strings.Contains(err.Error(), "N2_CPUS is limited to 11, of which 0 are used and 12 more are needed") {
+	if _, err = p.Resolve(t.Context(), n2); provider.KindOf(err) != provider.QuotaExceeded ||
+		!strings.Contains(err.Error(), "N2_CPUS: 12 more are needed, 0 of 11 are in use") {
 		t.Errorf("both are short: %v", err)
 	}
 	// What the pool has counts for it.

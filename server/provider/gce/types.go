@@ -13,6 +13,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // families lists the general-purpose machine families, cheapest first
@@ -25,19 +26,18 @@ var families = map[string][]string{
 // plain matches types without accelerators or local disks, whose price depends only on processors and memory.
 var plain = regexp.MustCompile(`^([a-z0-9]+)-(micro|small|medium|(standard|highmem|highcpu)-[0-9]+)$`)
 
-// offered is how many types are offered to a wish that names none.
-const offered = 3
+type typesByName = map[string]*compute.MachineType
 
-// types of a zone by name.
-func (p *Provider) types(ctx context.Context, api *compute.Service, zone string) (map[string]*compute.MachineType, error) {
-	return provider.Cached(ctx, &p.cache, "types "+zone, cacheTTL, func() (map[string]*compute.MachineType, error) {
+// types of a zone.
+func (p *Provider) types(ctx context.Context, api *compute.Service, zone string) (typesByName, error) {
+	return provider.Cached(ctx, &p.cache, "types "+zone, cacheTTL, func() (typesByName, error) {
 		all, err := collect(ctx, api.MachineTypes.List(p.project, zone).MaxResults(listPage).Pages, func(page *compute.MachineTypeList) []*compute.MachineType {
 			return page.Items
 		})
 		if err != nil {
 			return nil, p.classify("list the machine types of "+zone, err)
 		}
-		types := map[string]*compute.MachineType{}
+		types := typesByName{}
 		for _, t := range all {
 			if t.Deprecated == nil || t.Deprecated.State == "DEPRECATED" || t.Deprecated.State == "" {
 				types[t.Name] = t
@@ -108,86 +108,96 @@ func misfits(choices []*provisionrv1.Choice) (all []*provisionrv1.Misfit) {
 	return all
 }
 
-// unsupportedDiskType returns a requested disk type that the machine type does not support, or "".
-func unsupportedDiskType(machineType string, h *provisionrv1.Hardware) string {
-	for _, d := range provider.AllDisks(h) {
-		if cannotAttach(machineType, d.GetType()) {
-			return d.GetType()
-		}
-	}
-	return ""
-}
-
-// zonalType is a machine type in a zone.
-type zonalType struct {
-	zone string
-	*compute.MachineType
-}
-
-// hardware returns the suitable machine types, ordered by type and then by zone. If the wish names no type, why explains the
-// selection.
-func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) (fit []zonalType, why []string, err error) {
-	byZone := map[string]map[string]*compute.MachineType{}
-	all := map[string]*compute.MachineType{}
+// hardware returns the types for a wish, in order of preference.
+func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provisionrv1.Wish, zones []string) ([]driver.Type, error) {
+	all, sites := typesByName{}, map[string][]string{}
 	for _, zone := range zones {
-		types, err := p.types(ctx, api, zone)
+		types, err := p.typesWith(ctx, api, zone, w.GetHardware().GetTypes())
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		byZone[zone] = types
-		maps.Copy(all, types)
-	}
-	names := w.GetHardware().GetTypes()
-	if len(names) == 0 {
-		names = cheapest(all, w)
-		if len(names) == 0 {
-			return nil, nil, provider.Errorf(provider.Invalid, "gce: no machine type of %s has %d processors of %s and %d MiB", p.region,
-				w.GetHardware().GetCpus(), architectureOf(w), w.GetHardware().GetMemoryMib())
-		}
-		why = []string{"type " + names[0] + ": probably the cheapest that fits, judged by size and family, since hardware.types is empty (the Compute Engine API lists no prices)"}
-	}
-	for _, name := range names {
-		somewhere := false
-		for _, zone := range zones {
-			t, err := p.typeIn(ctx, api, zone, name, byZone[zone])
-			if err != nil {
-				return nil, nil, err
-			}
-			if t == nil {
-				continue
-			}
-			somewhere = true
-			if a := goArch(t.Architecture); a != "" && a != architectureOf(w) {
-				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s is %s, not %s", name, a, architectureOf(w))
-			}
-			if unfit := unsupportedDiskType(name, w.GetHardware()); unfit != "" {
-				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s does not support disks of type %s: use %s",
-					name, unfit, cmp.Or(defaultDiskType(name), "pd-balanced"))
-			}
-			if t.GuestCpus < int64(w.GetHardware().GetCpus()) || t.MemoryMb < int64(w.GetHardware().GetMemoryMib()) {
-				return nil, nil, provider.Errorf(provider.Invalid, "gce: machine type %s has %d processors and %d MiB, less than the pool requests", name, t.GuestCpus, t.MemoryMb)
-			}
-			fit = append(fit, zonalType{zone, t})
-		}
-		if !somewhere {
-			return nil, nil, p.unknownName("machine type", name, strings.Join(zones, ", "), slices.Collect(maps.Keys(all)), nil)
+		for name, t := range types {
+			all[name], sites[name] = t, append(sites[name], zone)
 		}
 	}
-	return fit, why, nil
+	var general, catalogue []driver.Type
+	for name, info := range all {
+		t := typeOf(name, info, w)
+		t.Places = driver.Places(sites[name])
+		// A pool that counts its processors wants all of their time.
+		shared := info.IsSharedCpu && w.GetHardware().GetCpus() > 0
+		if !shared && familyRank(name, w) >= 0 && !strings.HasPrefix(name, "n1-") {
+			general = append(general, t)
+		}
+		t.Special = t.Special || info.IsSharedCpu
+		catalogue = append(catalogue, t)
+	}
+	if picked, err := driver.PickTypes(general, w.GetHardware()); err == nil {
+		return picked, nil
+	}
+	return driver.PickTypes(catalogue, w.GetHardware())
 }
 
-// typeIn returns a type in a zone, or nil. Custom types are not listed and must be looked up.
-func (p *Provider) typeIn(ctx context.Context, api *compute.Service, zone, name string, listed map[string]*compute.MachineType) (*compute.MachineType, error) {
-	if t := listed[name]; t != nil || !strings.Contains(name, "custom-") {
-		return t, nil
+// typesWith returns the types of a zone with the custom ones among names, which are not listed.
+func (p *Provider) typesWith(ctx context.Context, api *compute.Service, zone string, names []string) (typesByName, error) {
+	listed, err := p.types(ctx, api, zone)
+	if err != nil {
+		return nil, err
 	}
-	return provider.Cached(ctx, &p.cache, "type "+zone+" "+name, cacheTTL, func() (*compute.MachineType, error) {
-		t, err := api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
-		if absent(err, name) {
-			return nil, nil
+	all := maps.Clone(listed)
+	for _, name := range names {
+		if all[name] != nil || !strings.Contains(name, "custom-") {
+			continue
 		}
-		return t, p.classify("look for machine type "+name, err)
-	})
+		t, err := provider.Cached(ctx, &p.cache, "type "+zone+" "+name, cacheTTL, func() (*compute.MachineType, error) {
+			t, err := api.MachineTypes.Get(p.project, zone, name).Context(ctx).Do()
+			if absent(err, name) {
+				return nil, nil
+			}
+			return t, p.classify("look for machine type "+name, err)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if t != nil {
+			all[name] = t
+		}
+	}
+	return all, nil
+}
+
+// familyRank returns the position of a plain type's family in families, or -1.
+func familyRank(name string, w *provisionrv1.Wish) int {
+	if m := plain.FindStringSubmatch(name); m != nil {
+		return slices.Index(families[architectureOf(w)], m[1])
+	}
+	return -1
+}
+
+// typeOf describes a type for a wish.
+func typeOf(name string, info *compute.MachineType, w *provisionrv1.Wish) driver.Type {
+	t := driver.Type{
+		MachineType: provider.MachineType{Name: name, CPUs: uint32(info.GuestCpus), MemoryMiB: uint32(info.MemoryMb)},
+		ID:          info.Name,
+		Rank:        []float64{driver.LastIf(!info.IsSharedCpu), price(info), float64(familyRank(name, w))},
+		Extra:       map[string]string{},
+	}
+	// A type without an architecture is probably amd64, but a pool that names it is believed.
+	t.Architecture = cmp.Or(goArch(info.Architecture), architectureOf(w))
+	doubtful := goArch(info.Architecture) == "" && t.Architecture != "amd64"
+	t.Special = doubtful || info.MemoryMb < leastMemory(w.GetOs()) || len(info.Accelerators) > 0 || info.Deprecated != nil
+	for _, d := range provider.AllDisks(w.GetHardware()) {
+		if cannotAttach(name, d.GetType()) {
+			t.Unfit = "it does not support disks of type " + d.GetType() + ": use " + cmp.Or(defaultDiskType(name), "pd-balanced")
+		}
+	}
+	if cannotMigrate(info) {
+		t.Extra[maintenanceExtra] = "TERMINATE"
+	}
+	if usual := defaultDiskType(name); usual != "" {
+		t.Extra[diskExtra] = usual
+	}
+	return t
 }
 
 // price estimates a type's price relative to one GiB of memory: a processor costs about 7.5 in all families, and e2 is a quarter
@@ -206,41 +216,4 @@ func leastMemory(os *provisionrv1.OperatingSystem) int64 {
 		return 1536
 	}
 	return 1024
-}
-
-// cheapest returns the names of the cheapest types that are large enough. Shared-core types come first if no processor count is
-// given; the rest are ordered by estimated price and family.
-func cheapest(all map[string]*compute.MachineType, w *provisionrv1.Wish) []string {
-	h, architecture := w.GetHardware(), architectureOf(w)
-	rank := func(t *compute.MachineType) int {
-		if m := plain.FindStringSubmatch(t.Name); m != nil {
-			return slices.Index(families[architecture], m[1])
-		}
-		return -1
-	}
-	pick := func(accept func(*compute.MachineType) bool) []string {
-		var fit []*compute.MachineType
-		for _, t := range all {
-			if a := goArch(t.Architecture); a != "" && a != architecture || a == "" && architecture != "amd64" {
-				continue
-			}
-			enough := t.GuestCpus >= int64(h.GetCpus()) && t.MemoryMb >= max(leastMemory(w.GetOs()), int64(h.GetMemoryMib()))
-			if enough && unsupportedDiskType(t.Name, h) == "" && len(t.Accelerators) == 0 && t.Deprecated == nil && accept(t) {
-				fit = append(fit, t)
-			}
-		}
-		slices.SortFunc(fit, func(a, b *compute.MachineType) int {
-			if a.IsSharedCpu != b.IsSharedCpu {
-				return map[bool]int{true: -1, false: 1}[a.IsSharedCpu]
-			}
-			return cmp.Or(cmp.Compare(price(a), price(b)), cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
-		})
-		return namesOf(fit[:min(offered, len(fit))], func(t *compute.MachineType) string { return t.Name })
-	}
-	if names := pick(func(t *compute.MachineType) bool {
-		return rank(t) >= 0 && (!t.IsSharedCpu || h.GetCpus() == 0) && !strings.HasPrefix(t.Name, "n1-")
-	}); len(names) > 0 {
-		return names
-	}
-	return pick(func(t *compute.MachineType) bool { return !t.IsSharedCpu })
 }

@@ -3,7 +3,6 @@ package hetzner
 import (
 	"cmp"
 	"context"
-	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -81,21 +80,4 @@ func (p imageAPI) Delete(ctx context.Context, image driver.Image) error {
 		return provider.Unfinished(imagePoll, "hetzner: snapshot %s is locked", image.ID)
 	}
 	return err
-}
-
-// smallestDisks keeps the types with the least root disk. A snapshot needs a disk as large as its server's, so it then fits all types.
-func smallestDisks(picked []provider.MachineType, all []schema.ServerType) (smallest []provider.MachineType) {
-	disks, least := map[string]int{}, math.MaxInt
-	for _, t := range all {
-		disks[t.Name] = t.Disk
-	}
-	for _, t := range picked {
-		least = min(least, disks[t.Name])
-	}
-	for _, t := range picked {
-		if disks[t.Name] == least {
-			smallest = append(smallest, t)
-		}
-	}
-	return smallest
 }

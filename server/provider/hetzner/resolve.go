@@ -15,6 +15,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // The keys of Choice.extra.
@@ -51,10 +52,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		return nil, err
 	}
 	offer := &provisionrv1.Offer{}
-	common := &provisionrv1.Choice{
-		Image: idText(image.ID), ImageName: imageName(image), Network: idText(n.ID), Architecture: provider.Architecture(w.GetHardware()),
-		PriceClass: "on-demand", Extra: map[string]string{},
-	}
+	common := &provisionrv1.Choice{Image: idText(image.ID), ImageName: imageName(image), Network: idText(n.ID), Extra: map[string]string{}}
 	if err := p.place(ctx, w, n, common, offer); err != nil {
 		return nil, err
 	}
@@ -107,15 +105,7 @@ func (p *Provider) locations(ctx context.Context, wanted []string) ([]string, er
 	if len(here) == 0 {
 		return nil, invalid("there is no network zone %q%s", p.region, provider.Suggest(p.region, regions))
 	}
-	for _, zone := range wanted {
-		if !slices.Contains(here, zone) {
-			return nil, invalid("there is no location %q in %s%s", zone, p.region, provider.Suggest(zone, here))
-		}
-	}
-	if len(wanted) > 0 {
-		return wanted, nil
-	}
-	return here, nil
+	return driver.Zones(wanted, here)
 }
 
 // image returns the system image or snapshot with the wish's ID, or the newest with its name.
@@ -270,29 +260,25 @@ func (p *Provider) offerTypes(
 	if err != nil {
 		return err
 	}
-	var catalogue []provider.MachineType
+	var catalogue []driver.Type
 	sites := map[string][]schema.ServerTypeLocation{}
 	for _, t := range all {
 		sites[t.Name] = sitesOf(t, zones)
 		catalogue = append(catalogue, machineType(t, sites[t.Name], max(int(h.GetDiskGib()), int(math.Ceil(float64(image.DiskSize))))))
 	}
-	picked, err := provider.PickTypes(catalogue, h)
+	picked, err := driver.PickTypes(catalogue, h)
 	if err != nil {
 		return invalid("%w", err)
 	}
 	if w.GetBakes() {
-		picked = smallestDisks(picked, all)
+		picked = driver.SmallestDisks(picked)
 	}
 	var later []*provisionrv1.Choice
-	for _, t := range picked {
-		for _, site := range sites[t.Name] {
-			c := proto.CloneOf(common)
-			c.Type, c.Zone, c.Cpus, c.MemoryMib = t.Name, site.Name, t.CPUs, t.MemoryMiB
-			if site.Available {
-				offer.Choices = append(offer.Choices, c)
-			} else {
-				later = append(later, c)
-			}
+	for _, c := range driver.Choices(w, picked, common) {
+		if slices.ContainsFunc(sites[c.GetType()], func(l schema.ServerTypeLocation) bool { return l.Name == c.GetZone() && l.Available }) {
+			offer.Choices = append(offer.Choices, c)
+		} else {
+			later = append(later, c)
 		}
 	}
 	if len(offer.Choices) == 0 {
@@ -318,10 +304,13 @@ func sitesOf(t schema.ServerType, zones []string) (sites []schema.ServerTypeLoca
 }
 
 // machineType describes a type for machines in some sites that need a root disk of a size.
-func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, disk int) provider.MachineType {
-	m := provider.MachineType{
+func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, disk int) driver.Type {
+	m := driver.Type{RootGiB: t.Disk, MachineType: provider.MachineType{
 		Name: t.Name, CPUs: uint32(t.Cores), MemoryMiB: uint32(t.Memory * 1024), Architecture: t.Architecture, Cost: 2 * soldOut,
 		Special: !slices.ContainsFunc(sites, func(l schema.ServerTypeLocation) bool { return l.Deprecation == nil }),
+	}}
+	for _, site := range sites {
+		m.Places = append(m.Places, driver.Place{Zone: site.Name})
 	}
 	for goarch, name := range architectures {
 		if name == t.Architecture {

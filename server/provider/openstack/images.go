@@ -8,11 +8,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/flavors"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
 
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
@@ -22,13 +20,12 @@ const imagePoll = 10 * time.Second
 
 // capturable keeps the flavors with the least disk, which becomes the image's min_disk. It refuses root volumes: their image is only a
 // reference to a snapshot in Cinder, which Nova does not mark and which many back ends cannot delete while volumes descend from it.
-func capturable(all []flavors.Flavor, h *provisionrv1.Hardware) ([]flavors.Flavor, error) {
-	if slices.ContainsFunc(all, func(f flavors.Flavor) bool { return needsVolume(h, f) }) {
+func capturable(all []driver.Type) ([]driver.Type, error) {
+	if slices.ContainsFunc(all, func(t driver.Type) bool { return t.Extra[extraRootGib] != "" }) {
 		return nil, provider.Errorf(provider.Invalid, "openstack: no image is baked for machines that may boot from a volume: "+
 			"name flavors that have a disk and remove hardware.rootDisk.type, or set bake to false")
 	}
-	least := slices.MinFunc(all, func(a, b flavors.Flavor) int { return a.Disk - b.Disk }).Disk
-	return slices.DeleteFunc(slices.Clone(all), func(f flavors.Flavor) bool { return f.Disk > least }), nil
+	return driver.SmallestDisks(all), nil
 }
 
 // imageAPI implements driver.ImageAPI.

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // baseImage has the properties that Nova copies into the snapshots of its servers.
@@ -110,10 +111,14 @@ func TestImages(t *testing.T) {
 
 func TestBakesOnTheSmallestDiskAndNeverOnAVolume(t *testing.T) {
 	large, small := flavors.Flavor{Name: "large", Disk: 40}, flavors.Flavor{Name: "small", Disk: 20}
-	if got, err := capturable([]flavors.Flavor{large, small}, nil); err != nil || len(got) != 1 || got[0].Name != "small" {
+	bakers := func(all ...flavors.Flavor) ([]driver.Type, error) {
+		picked, _ := pickFlavors(all, nil, new(image("i", "i", 1)))
+		return capturable(picked)
+	}
+	if got, err := bakers(large, small); err != nil || len(got) != 1 || got[0].Name != "small" {
 		t.Errorf("got %v, %v; want the small flavor alone", got, err)
 	}
-	if _, err := capturable([]flavors.Flavor{small, {Name: "diskless"}}, nil); provider.KindOf(err) != provider.Invalid {
+	if _, err := bakers(small, flavors.Flavor{Name: "diskless"}); provider.KindOf(err) != provider.Invalid {
 		t.Errorf("got %v, want a refusal of the flavor without a disk", err)
 	}
 }

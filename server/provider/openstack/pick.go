@@ -13,9 +13,10 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// maxFlavors is how many flavors are offered where none is named.
+// maxFlavors is how many flavors an error lists.
 const maxFlavors = 3
 
 // codenames of Debian's releases, which many clouds name their images after.
@@ -128,13 +129,9 @@ func needsVolume(h *provisionrv1.Hardware, f flavors.Flavor) bool {
 	return h.GetRootDisk().GetType() != "" || h.GetRootDisk().GetKeep() || f.Disk == 0
 }
 
-// unfitFlavor returns why a flavor is unsuitable, or "".
+// unfitFlavor returns why a flavor does not suit the image or the root disk, or "".
 func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) string {
 	switch {
-	case f.VCPUs < int(h.GetCpus()):
-		return fmt.Sprintf("it has %d processors, fewer than %d", f.VCPUs, h.GetCpus())
-	case f.RAM < int(h.GetMemoryMib()):
-		return fmt.Sprintf("it has %d MiB of memory, less than %d", f.RAM, h.GetMemoryMib())
 	case f.RAM < image.MinRAMMegabytes:
 		return fmt.Sprintf("it has %d MiB of memory, less than the %d that image %s needs", f.RAM, image.MinRAMMegabytes, image.Name)
 	case needsVolume(h, f):
@@ -149,50 +146,23 @@ func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image
 
 // pickFlavors returns the flavors that are named, in order, or the best few that are large enough: the fewest processors,
 // then the least memory and disk; those with a disk of their own before those that need a volume.
-func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]flavors.Flavor, error) {
-	if len(h.GetTypes()) > 0 {
-		return namedFlavors(all, h, image)
-	}
-	var fit []flavors.Flavor
+func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]driver.Type, error) {
+	var catalogue []driver.Type
 	for _, f := range all {
-		if unfitFlavor(f, h, image) == "" {
-			fit = append(fit, f)
+		t := driver.Type{ID: f.ID, RootGiB: f.Disk, NoSpot: true, MachineType: provider.MachineType{
+			Name: f.Name, CPUs: uint32(f.VCPUs), MemoryMiB: uint32(f.RAM), Architecture: provider.Architecture(h), Unfit: unfitFlavor(f, h, image),
+		}}
+		t.Rank = []float64{float64(f.VCPUs), float64(f.RAM), driver.LastIf(f.Disk == 0), float64(f.Disk)}
+		if needsVolume(h, f) {
+			t.Extra = map[string]string{extraRootGib: strconv.Itoa(max(int(cmp.Or(h.GetDiskGib(), defaultRoot)), image.MinDiskGigabytes))}
 		}
+		catalogue = append(catalogue, t)
 	}
-	if len(fit) == 0 {
-		return nil, provider.Errorf(provider.Invalid, "openstack: no flavor has %d processors, %d MiB of memory and %d GiB of disk; the largest are %s",
-			h.GetCpus(), h.GetMemoryMib(), h.GetDiskGib(), largest(all))
+	picked, err := driver.PickTypes(catalogue, h)
+	if err != nil && len(h.GetTypes()) == 0 {
+		return nil, provider.Errorf(provider.Invalid, "%w; the largest are %s", err, largest(all))
 	}
-	slices.SortFunc(fit, func(a, b flavors.Flavor) int {
-		diskless := func(f flavors.Flavor) int {
-			if f.Disk == 0 {
-				return 1
-			}
-			return 0
-		}
-		return cmp.Or(cmp.Compare(a.VCPUs, b.VCPUs), cmp.Compare(a.RAM, b.RAM), cmp.Compare(diskless(a), diskless(b)),
-			cmp.Compare(a.Disk, b.Disk), cmp.Compare(a.Name, b.Name))
-	})
-	return fit[:min(maxFlavors, len(fit))], nil
-}
-
-func namedFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]flavors.Flavor, error) {
-	var names []string
-	for _, f := range all {
-		names = append(names, f.Name)
-	}
-	var found []flavors.Flavor
-	for _, want := range h.GetTypes() {
-		i := slices.IndexFunc(all, func(f flavors.Flavor) bool { return f.ID == want || f.Name == want })
-		if i < 0 {
-			return nil, provider.Errorf(provider.Invalid, "openstack: there is no flavor %q%s", want, hint(want, names))
-		}
-		if why := unfitFlavor(all[i], h, image); why != "" {
-			return nil, provider.Errorf(provider.Invalid, "openstack: flavor %s is not suitable: %s", all[i].Name, why)
-		}
-		found = append(found, all[i])
-	}
-	return found, nil
+	return picked, err
 }
 
 func largest(all []flavors.Flavor) string {

@@ -85,7 +85,7 @@ func TestPickFlavors(t *testing.T) {
 		{&provisionrv1.Hardware{Types: []string{"big", "2"}}, "big small", ""},
 		{&provisionrv1.Hardware{Types: []string{"smal"}}, "", "nearest: small"},
 		{&provisionrv1.Hardware{Types: []string{"tiny"}}, "", "disk of 1 GiB, less than the 2 that image i needs"},
-		{&provisionrv1.Hardware{Types: []string{"small"}, Cpus: 4}, "", "2 processors, fewer than 4"},
+		{&provisionrv1.Hardware{Types: []string{"small"}, Cpus: 4}, "", "2 processors and 2048 MiB, less than the pool requests"},
 		{&provisionrv1.Hardware{Cpus: 100}, "", "the largest are huge (64"},
 	} {
 		got, err := names(test.h)
@@ -97,15 +97,17 @@ func TestPickFlavors(t *testing.T) {
 
 func TestAllowed(t *testing.T) {
 	l := limits.Absolute{MaxTotalInstances: 10, TotalInstancesUsed: 4, MaxTotalCores: 20, TotalCoresUsed: 8, MaxTotalRAMSize: -1}
-	small, big := flavors.Flavor{Name: "small", VCPUs: 2, RAM: 1}, flavors.Flavor{Name: "big", VCPUs: 4, RAM: 1 << 30}
-	fit, why, warnings := allowed(l, 5, []flavors.Flavor{big, small})
-	if len(fit) != 1 || fit[0].Name != "small" || why != "cores: 20 more are needed, 8 of 20 are in use (flavor big)" || len(warnings) != 0 {
+	small := &provisionrv1.Choice{TypeName: "small", Cpus: 2, MemoryMib: 1}
+	big := &provisionrv1.Choice{TypeName: "big", Cpus: 4, MemoryMib: 1 << 30}
+	fit, why, warnings := allowed(l, 5, []*provisionrv1.Choice{big, small})
+	if len(fit) != 1 || fit[0].TypeName != "small" || why != "cores: 20 more are needed, 8 of 20 are in use (type big)" || len(warnings) != 0 {
 		t.Errorf("%v %q %q", fit, why, warnings)
 	}
-	if fit, _, warnings := allowed(l, 6, []flavors.Flavor{small}); len(fit) != 1 || len(warnings) != 2 {
+	if fit, _, warnings := allowed(l, 6, []*provisionrv1.Choice{small}); len(fit) != 1 || len(warnings) != 2 {
 		t.Errorf("%v %q", fit, warnings)
 	}
-	if fit, why, _ := allowed(l, 7, []flavors.Flavor{small}); len(fit) != 0 || !strings.HasPrefix(why, "instances: 7 more are needed, 4 of 10 are in use; cores") {
+	if fit, why, _ := allowed(l, 7, []*provisionrv1.Choice{small}); len(fit) != 0 ||
+		!strings.HasPrefix(why, "instances: 7 more are needed, 4 of 10 are in use; cores") {
 		t.Errorf("%v %q", fit, why)
 	}
 }

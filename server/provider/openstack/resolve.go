@@ -1,12 +1,10 @@
 package openstack
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/availabilityzones"
@@ -14,10 +12,10 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/keypairs"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servergroups"
 	"github.com/gophercloud/gophercloud/v2/openstack/image/v2/images"
-	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Keys in Choice.extra, and defaults.
@@ -26,7 +24,6 @@ const (
 	extraPublic  = "public-network"  // id of the network of floating IPs
 	extraGroup   = "server-group"    // id of the server group
 	extraRootGib = "root-volume-gib" // size of a root volume
-	onDemand     = "on-demand"       // the only price class
 	defaultRoot  = uint32(10)        // default size of a root volume in GiB
 )
 
@@ -49,7 +46,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	}
 	types, err := p.resolveFlavors(ctx, s, wish, image)
 	if err == nil && wish.GetBakes() {
-		types, err = capturable(types, wish.GetHardware())
+		types, err = capturable(types)
 	}
 	if err != nil {
 		return nil, err
@@ -62,33 +59,27 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	if err != nil {
 		return nil, err
 	}
-	base.Image, base.ImageName, base.PriceClass = image.ID, image.Name, onDemand
-	base.Architecture = provider.Architecture(wish.GetHardware())
-	types, warnings, err := p.withinQuota(ctx, s, wish, types)
+	base.Image, base.ImageName = image.ID, image.Name
+	for i := range types {
+		types[i].Places = driver.Places(zones)
+	}
+	choices, warnings, err := p.withinQuota(ctx, s, wish, driver.Choices(wish, types, base))
 	if err != nil {
 		return nil, err
 	}
-	offer.Warnings = append(offer.Warnings, warnings...)
+	offer.Choices, offer.Warnings = choices, append(offer.Warnings, warnings...)
 	for _, f := range p.egress(ctx, s, wish) {
 		if f.GetOutcome() == provisionrv1.ProviderFinding_OUTCOME_MISSING {
 			offer.Warnings = append(offer.Warnings, f.GetDetail()+": "+f.GetRemedy())
 		}
 	}
 	if len(wish.GetHardware().GetTypes()) == 0 {
-		offer.Notes = []string{"type " + types[0].Name + ": the flavor with the fewest processors, then the least memory, that fits, since hardware.types is empty (OpenStack has no prices)"}
+		offer.Notes = []string{"type " + choices[0].GetTypeName() + ": the flavor with the fewest processors, then the least memory, " +
+			"that fits, since hardware.types is empty (OpenStack has no prices)"}
 	}
-	for _, flavor := range types {
-		for _, zone := range zones {
-			choice := proto.CloneOf(base)
-			choice.Type, choice.TypeName, choice.Zone = flavor.ID, flavor.Name, zone
-			choice.Cpus, choice.MemoryMib = uint32(flavor.VCPUs), uint32(flavor.RAM)
-			if needsVolume(wish.GetHardware(), flavor) {
-				choice.Extra[extraRootGib] = strconv.Itoa(int(max(cmp.Or(wish.GetHardware().GetDiskGib(), defaultRoot), uint32(image.MinDiskGigabytes))))
-			}
-			if err := p.checkBlockStorage(s, wish.GetHardware(), choice); err != nil {
-				return nil, err
-			}
-			offer.Choices = append(offer.Choices, choice)
+	for _, choice := range choices {
+		if err := p.checkBlockStorage(s, wish.GetHardware(), choice); err != nil {
+			return nil, err
 		}
 	}
 	return offer, nil
@@ -142,12 +133,7 @@ func (p *Provider) resolveZones(ctx context.Context, s *session, want []string) 
 	if err != nil {
 		return nil, err
 	}
-	for _, zone := range want {
-		if !slices.Contains(there, zone) {
-			return nil, provider.Errorf(provider.Invalid, "openstack: there is no availability zone %q%s", zone, hint(zone, there))
-		}
-	}
-	return want, nil
+	return driver.Zones(want, there)
 }
 
 // serverZones returns the zones that servers can be in. It reloads them if a wanted zone is not in the cache.
@@ -319,7 +305,7 @@ func (p *Provider) communityImage(ctx context.Context, s *session, wish *provisi
 }
 
 // resolveFlavors returns the flavors to use, in order.
-func (p *Provider) resolveFlavors(ctx context.Context, s *session, wish *provisionrv1.Wish, image *images.Image) ([]flavors.Flavor, error) {
+func (p *Provider) resolveFlavors(ctx context.Context, s *session, wish *provisionrv1.Wish, image *images.Image) ([]driver.Type, error) {
 	h := wish.GetHardware()
 	usable := func(all []flavors.Flavor) bool { _, err := pickFlavors(all, h, image); return err == nil }
 	all, err := provider.CachedIf(ctx, &p.cache, "flavors", cacheTTL, usable, func() ([]flavors.Flavor, error) {

@@ -8,33 +8,27 @@ import (
 	"path"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // place is a zone and a machine type; "" stands for all.
 type place struct{ zone, machineType string }
 
-// machineType is an entry of the catalogue.
-type machineType struct {
-	name, architecture string
-	cpus, memoryMib    uint32
-	// price of an hour on demand.
-	price float64
-}
-
-// catalogue returns all types, smallest first.
-func catalogue() []machineType {
-	var all []machineType
+// catalogue returns all types, smallest first. Their cost is that of an hour on demand.
+func catalogue() (all []provider.MachineType) {
 	for _, family := range []struct {
 		name, architecture string
 		price              float64
 	}{{"s1", "amd64", 0.024}, {"a1", "arm64", 0.02}} {
 		for n, size := range []string{"small", "medium", "large", "xlarge", "2xlarge", "4xlarge"} {
-			all = append(all, machineType{family.name + "." + size, family.architecture, 1 << n, 2048 << n, family.price * float64(int(1)<<n)})
+			all = append(all, provider.MachineType{
+				Name: family.name + "." + size, Architecture: family.architecture,
+				CPUs: 1 << n, MemoryMiB: 2048 << n, Cost: family.price * float64(int(1)<<n),
+			})
 		}
 	}
 	return all
@@ -72,30 +66,27 @@ func (c *Cloud) network(id string) (string, netip.Prefix, error) {
 
 // unknown returns the Invalid error for a name that does not exist, with suggestions.
 func unknown(what, name string, candidates []string) error {
-	if near := provider.Nearest(name, candidates, 3); len(near) > 0 {
-		return provider.Errorf(provider.Invalid, "there is no %s %q; the nearest are %s", what, name, strings.Join(near, ", "))
-	}
-	return provider.Errorf(provider.Invalid, "there is no %s %q", what, name)
+	return provider.Errorf(provider.Invalid, "there is no %s %q%s", what, name, provider.Suggest(name, candidates))
 }
 
 // Price is what an hour costs now. Spot prices move from hour to hour, around a third of the price on demand.
 func (c *Cloud) Price(zone, machineType string, spot bool, now time.Time) float64 {
 	for _, t := range catalogue() {
-		if t.name != machineType {
+		if t.Name != machineType {
 			continue
 		}
 		if !spot {
-			return t.price
+			return t.Cost
 		}
 		hour := strconv.FormatInt(now.Unix()/3600, 10)
-		return t.price * (0.2 + 0.25*c.random("price", zone, machineType, hour).Float64())
+		return t.Cost * (0.2 + 0.25*c.random("price", zone, machineType, hour).Float64())
 	}
 	return 0
 }
 
 // check rejects a choice with an unknown type, zone or group. Type and zone may be empty.
 func (c *Cloud) check(choice *provisionrv1.Choice) error {
-	known := slices.ContainsFunc(catalogue(), func(t machineType) bool { return t.name == choice.GetType() })
+	known := slices.ContainsFunc(catalogue(), func(t provider.MachineType) bool { return t.Name == choice.GetType() })
 	if choice.GetType() != "" && !known {
 		return provider.Errorf(provider.Invalid, "there is no machine type %q", choice.GetType())
 	}
@@ -153,13 +144,10 @@ func (c *Cloud) count(where place) (n int) {
 	return n
 }
 
-// maxTypes is how many types are offered where none was named.
-const maxTypes = 3
-
 // offer resolves a wish.
 func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	architecture := provider.Architecture(w.GetHardware())
-	types, err := typesFor(w.GetHardware(), architecture)
+	picked, err := provider.PickTypes(catalogue(), w.GetHardware())
 	if err != nil {
 		return nil, err
 	}
@@ -167,14 +155,9 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := zones()
-	if wanted := w.GetPlacement().GetZones(); len(wanted) > 0 {
-		for _, z := range wanted {
-			if !slices.Contains(in, z) {
-				return nil, unknown("zone", z, in)
-			}
-		}
-		in = wanted
+	in, err := driver.Zones(w.GetPlacement().GetZones(), zones())
+	if err != nil {
+		return nil, err
 	}
 	network, _, err := c.network(w.GetNetwork().GetSpec().GetId())
 	if err != nil {
@@ -183,55 +166,19 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err := c.checkQuota(w); err != nil {
 		return nil, err
 	}
-	var groups []string
+	base := &provisionrv1.Choice{Image: image, ImageName: image, Network: network}
 	if g := c.groups[groupKey{w.GetClusterId(), w.GetPool()}]; g != nil {
-		groups = []string{g.id}
+		base.Groups = []string{g.id}
 	}
-	offer := &provisionrv1.Offer{}
-	for _, spot := range provider.SpotOrder(w) {
-		for _, t := range types {
-			for _, zone := range in {
-				choice := &provisionrv1.Choice{
-					Image: image, ImageName: image, Type: t.name, TypeName: t.name, Zone: zone, Network: network, Subnet: network + "-" + zone,
-					Groups: groups, Spot: spot, Architecture: t.architecture, Cpus: t.cpus, MemoryMib: t.memoryMib, PriceClass: "on-demand",
-				}
-				if spot {
-					choice.MaxPrice, choice.PriceClass = w.GetSpot().GetMaxPrice(), "spot"
-				}
-				offer.Choices = append(offer.Choices, choice)
-			}
-		}
+	var places []driver.Place
+	for _, zone := range in {
+		places = append(places, driver.Place{Zone: zone, Subnet: network + "-" + zone})
 	}
-	return offer, nil
-}
-
-func typesFor(h *provisionrv1.Hardware, architecture string) ([]machineType, error) {
-	all := catalogue()
-	if len(h.GetTypes()) == 0 {
-		fit := slices.DeleteFunc(all, func(t machineType) bool {
-			return t.architecture != architecture || t.cpus < h.GetCpus() || t.memoryMib < h.GetMemoryMib()
-		})
-		if len(fit) == 0 {
-			return nil, provider.Errorf(provider.Invalid, "no machine type has %d processors and %d MiB", h.GetCpus(), h.GetMemoryMib())
-		}
-		return fit[:min(maxTypes, len(fit))], nil
+	var types []driver.Type
+	for _, t := range picked {
+		types = append(types, driver.Type{MachineType: t, Places: places})
 	}
-	var names []string
-	for _, t := range all {
-		names = append(names, t.name)
-	}
-	var wanted []machineType
-	for _, name := range h.GetTypes() {
-		n := slices.Index(names, name)
-		if n < 0 {
-			return nil, unknown("machine type", name, names)
-		}
-		if all[n].architecture != architecture {
-			return nil, provider.Errorf(provider.Invalid, "machine type %s is %s, not %s", name, all[n].architecture, architecture)
-		}
-		wanted = append(wanted, all[n])
-	}
-	return wanted, nil
+	return &provisionrv1.Offer{Choices: driver.Choices(w, types, base)}, nil
 }
 
 // SetBuilds replaces the builds of an image, as its vendor might. They are IDs, oldest first. At first an image has one build, whose ID
@@ -278,8 +225,9 @@ func (c *Cloud) checkQuota(w *provisionrv1.Wish) error {
 			own++
 		}
 	}
-	if need := int(w.GetCount()) - own; len(c.instances)+need > c.quota.max {
-		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines, has %d and would need %d more", c.quota.max, len(c.instances), need)
+	quota := driver.Quota{Name: "machines", Used: int64(len(c.instances)), Limit: int64(c.quota.max), Each: 1}
+	if short := driver.Shortage([]driver.Quota{quota}, int64(w.GetCount())-int64(own)); short != "" {
+		return provider.Errorf(provider.QuotaExceeded, "the account may have %d %s", c.quota.max, short)
 	}
 	return nil
 }
