@@ -14,6 +14,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // usualRootDevice is the root device of Debian's images, assumed for images that specify none.
@@ -144,26 +145,25 @@ func (p *connected) newestImage(ctx context.Context, s imageSearch) (image, erro
 		// Anybody may publish an image under any name.
 		in.Owners = []string{"self"}
 	}
-	var newest *types.Image
+	var all []types.Image
 	pages := ec2.NewDescribeImagesPaginator(p.ec2, in)
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
 			return image{}, p.classify(ctx, "find image "+name, err)
 		}
-		for _, i := range page.Images {
-			called := awssdk.ToString(i.Name)
-			wanted := matches.MatchString(called) && ownedBy(i, owner) && (s.release == "" || !prerelease.MatchString(called))
-			if wanted && !provider.IsBaked(called) && imageProblem(i, goarch) == "" && (newest == nil || s.compare(i, *newest) > 0) {
-				newest = &i
-			}
-		}
+		all = append(all, page.Images...)
 	}
-	if newest == nil {
+	nameOf := func(i types.Image) string { return awssdk.ToString(i.Name) }
+	newest, found := driver.NewestImage(all, nameOf, func(i types.Image) bool {
+		released := s.release == "" || !prerelease.MatchString(nameOf(i))
+		return matches.MatchString(nameOf(i)) && ownedBy(i, owner) && released && imageProblem(i, goarch) == ""
+	}, s.compare)
+	if !found {
 		return image{}, provider.Errorf(provider.Invalid, "there is no image %q of owner %q for %s in region %s",
 			name, strings.Join(in.Owners, ""), in.Filters[0].Values[0], p.config.Spec.GetRegion())
 	}
-	return imageOf(*newest), nil
+	return imageOf(newest), nil
 }
 
 // ownedBy reports whether an image belongs to owner. Only account ids are compared: an alias or "self", which only EC2 can resolve,

@@ -65,6 +65,16 @@ func Zones(wanted, known []string) ([]string, error) {
 	return wanted, nil
 }
 
+// NewestImage returns the newest of the images that a selector matches. That is never a baked one, which only its ID selects.
+func NewestImage[T any](all []T, name func(T) string, matches func(T) bool, oldToNew func(a, b T) int) (newest T, found bool) {
+	for _, i := range all {
+		if matches(i) && !provider.IsBaked(name(i)) && (!found || oldToNew(i, newest) > 0) {
+			newest, found = i, true
+		}
+	}
+	return newest, found
+}
+
 // PickTypes is [provider.PickTypes] with ranks and IDs.
 func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
 	all = slices.SortedFunc(slices.Values(all), func(a, b Type) int {

@@ -12,6 +12,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // image finds the boot image for a wish (https://cloud.google.com/compute/docs/images, image families).
@@ -133,16 +134,12 @@ func deprecated(i *compute.Image) bool {
 
 // newest of the images that match, are for the architecture and are not deprecated; nil if there is none.
 func newest(all []*compute.Image, architecture string, matches func(*compute.Image) bool) *compute.Image {
-	var newest *compute.Image
-	for _, i := range all {
-		usable := matches(i) && !provider.IsBaked(i.Name) && !deprecated(i) && (i.Status == "" || i.Status == "READY")
-		if a := goArch(i.Architecture); !usable || a != "" && a != architecture {
-			continue
-		}
-		if newest == nil || i.CreationTimestamp > newest.CreationTimestamp {
-			newest = i
-		}
+	usable := func(i *compute.Image) bool {
+		boots := cmp.Or(i.Status, "READY") == "READY" && cmp.Or(goArch(i.Architecture), architecture) == architecture
+		return matches(i) && boots && !deprecated(i)
 	}
+	newest, _ := driver.NewestImage(all, func(i *compute.Image) string { return i.Name }, usable,
+		func(a, b *compute.Image) int { return cmp.Compare(a.CreationTimestamp, b.CreationTimestamp) })
 	return newest
 }
 

@@ -128,20 +128,20 @@ func (p *Provider) image(ctx context.Context, w *provisionrv1.Wish) (found schem
 		}
 		name = prefix + "-" + w.GetOs().GetRelease()
 	}
+	all = slices.DeleteFunc(slices.Clone(all), func(i schema.Image) bool {
+		return expired(i.DeprecatableResource) || official && i.Type != "system"
+	})
 	var names []string
-	matches := provider.Glob(name)
 	for _, i := range all {
-		if expired(i.DeprecatableResource) || official && i.Type != "system" {
-			continue
+		if id == idText(i.ID) {
+			return i, nil
 		}
 		names = append(names, imageName(i))
-		named := matches.MatchString(imageName(i)) && !provider.IsBaked(imageName(i))
-		// IDs grow with time.
-		if (id == idText(i.ID) || id == "" && named) && i.ID > found.ID {
-			found = i
-		}
 	}
-	if wanted := cmp.Or(id, name); found.ID == 0 {
+	matches := provider.Glob(name)
+	found, ok := driver.NewestImage(all, imageName, func(i schema.Image) bool { return id == "" && matches.MatchString(imageName(i)) },
+		func(a, b schema.Image) int { return cmp.Compare(a.ID, b.ID) }) // IDs grow with time.
+	if wanted := cmp.Or(id, name); !ok {
 		return found, invalid("there is no image %q for %s%s", wanted, architecture, provider.Suggest(wanted, names))
 	}
 	return found, nil

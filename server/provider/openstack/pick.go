@@ -28,32 +28,24 @@ var architectures = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 // pickImage returns the newest image that matches the wish, or nil.
 func pickImage(all []images.Image, wish *provisionrv1.Wish) *images.Image {
 	want := wish.GetImage()
-	var fits func(images.Image) bool
-	switch {
-	case want.GetId() != "":
-		fits = func(i images.Image) bool { return i.ID == want.GetId() }
-	case want.GetName() != "":
-		name := provider.Glob(want.GetName())
-		fits = func(i images.Image) bool {
+	// Some servers ignore the filter.
+	all = slices.DeleteFunc(slices.Clone(all), func(i images.Image) bool { return i.Status != images.ImageStatusActive })
+	name := provider.Glob(want.GetName())
+	fits := func(i images.Image) bool {
+		if want.GetName() != "" {
 			return name.MatchString(i.Name) && (want.GetOwner() == "" || i.Owner == want.GetOwner()) && matchesArchitecture(i, wish)
 		}
-	default:
-		fits = func(i images.Image) bool {
-			return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && (wantsDefaultArchitecture(wish) || hasArchitecture(i))
-		}
+		return matchesOS(i, wish.GetOs()) && matchesArchitecture(i, wish) && (wantsDefaultArchitecture(wish) || hasArchitecture(i))
 	}
-	var found *images.Image
-	for n := range all {
-		i := &all[n]
-		// Check the status again, because some servers ignore the filter. A baked image has the properties of its base.
-		if i.Status != images.ImageStatusActive || !fits(*i) || provider.IsBaked(i.Name) && want.GetId() == "" {
-			continue
+	oldToNew := func(a, b images.Image) int { return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID)) }
+	if want.GetId() != "" {
+		if at := slices.IndexFunc(all, func(i images.Image) bool { return i.ID == want.GetId() }); at >= 0 {
+			return &all[at]
 		}
-		if found == nil || cmp.Or(i.CreatedAt.Compare(found.CreatedAt), cmp.Compare(i.ID, found.ID)) > 0 {
-			found = i
-		}
+	} else if newest, found := driver.NewestImage(all, func(i images.Image) string { return i.Name }, fits, oldToNew); found {
+		return &newest
 	}
-	return found
+	return nil
 }
 
 // nameWord matches a word of an image's name. Dots separate words, except within a version number.
