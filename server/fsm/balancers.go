@@ -13,6 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/provider"
 )
 
 // recordMemberships stores a machine's standing in its load balancers. It refuses the intent to join of a machine that has been withdrawn
@@ -24,7 +25,7 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 	}
 	slot, before, warned := m.GetSpec().GetSlot(), m.Status.LoadBalancers, poolview.BalancerWarnings(m)
 	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), func(is *provisionrv1.Membership) bool {
-		return spec.InGroup(is) && !spec.InGroup(earlier(before, is))
+		return provider.InGroup(is) && !provider.InGroup(earlier(before, is))
 	}) {
 		return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
 	}

@@ -24,7 +24,7 @@ func (q *inquiry) balancers(ctx context.Context, p provider.Provider, name strin
 		case err != nil:
 			q.recordProviderError(name, what, fmt.Errorf("%s: %w", what, err))
 		case !q.unchanged:
-			q.say("%s: a machine leaves it for each turn, and drains for %s at most", what, spec.DrainTimeout(group))
+			q.say("%s: a machine leaves it for each turn, and drains for %s at most", what, provider.DrainTimeout(group))
 		}
 	}
 }

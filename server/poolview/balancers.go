@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/findings"
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -48,7 +48,7 @@ func (s Seat) failure() *provisionrv1.Failure {
 	case s.State == noGroup:
 		f.Kind, f.Command = provisionrv1.FailureKind_FAILURE_KIND_PROOF, check
 		f.Next = "the machines join it once it exists; or remove it from loadBalancers"
-	case spec.InGroup(s.Membership):
+	case provider.InGroup(s.Membership):
 		f.Kind, f.Command = provisionrv1.FailureKind_FAILURE_KIND_CHECK, "provisionr why "+m.GetSlot()
 		f.Next = "it gets requests once it passes the balancer's health check, which the pool's firewall must let in"
 	}
@@ -73,7 +73,7 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 		case record.GetState() == healthy && !overlapsUntil(s, m).IsZero():
 			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, overlap)
 		case record.GetState() == drainingOut && record.GetError() == "":
-			return fmt.Sprintf("it drains from load balancer %s, for %s at most", name, spec.DrainTimeout(record.GetGroup()))
+			return fmt.Sprintf("it drains from load balancer %s, for %s at most", name, provider.DrainTimeout(record.GetGroup()))
 		case Withdrawn(m) && !Drained(record):
 			return strings.TrimSuffix(fmt.Sprintf("it leaves load balancer %s: %s", name, record.GetError()), ": ")
 		case !Withdrawn(m) && Serves(m) && record.GetState() != healthy && record.GetState() != noGroup:

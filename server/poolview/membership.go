@@ -56,7 +56,7 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 			case !wanted, !switches:
 			case !admitted(s, m):
 				seat.Wanted = seat.State != drainingOut
-			case spec.InGroup(seat.Membership):
+			case provider.InGroup(seat.Membership):
 				seat.Wanted = room <= 0
 				room--
 			}
@@ -134,7 +134,7 @@ func Drained(m *provisionrv1.Membership) bool {
 // DrainLimit returns the longest time for which a machine is waited for to leave its load balancers.
 func DrainLimit(m *provisionrv1.Machine) (limit time.Duration) {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
-		limit = max(limit, leaveSlack+spec.DrainTimeout(record.GetGroup()))
+		limit = max(limit, leaveSlack+provider.DrainTimeout(record.GetGroup()))
 	}
 	return limit
 }

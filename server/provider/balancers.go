@@ -1,7 +1,9 @@
 package provider
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -14,7 +16,24 @@ type Balancer interface {
 	Targets(ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget) (*provisionrv1.BalancerReport, error)
 	// ChangeTarget returns once the cloud has accepted a change; it waits neither for health nor for draining. Repeating a change
 	// succeeds, as does draining or removing a machine that is gone. It returns [Held] while the balancer is busy.
+	// A removal follows a drain only if the target is still listed after its drainTimeout.
 	ChangeTarget(ctx context.Context, group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget, change provisionrv1.TargetChange) error
+}
+
+const defaultDrainTimeout = time.Minute
+
+// DrainTimeout returns how long a machine that leaves a group may finish its requests.
+func DrainTimeout(group *provisionrv1.LoadBalancer) time.Duration {
+	return cmp.Or(group.GetDrainTimeout().AsDuration(), defaultDrainTimeout)
+}
+
+// InGroup reports whether a machine with this record may get new requests from the group.
+func InGroup(m *provisionrv1.Membership) bool {
+	switch m.GetState() {
+	case provisionrv1.Membership_STATE_JOINING, provisionrv1.Membership_STATE_HEALTHY, provisionrv1.Membership_STATE_UNHEALTHY:
+		return true
+	}
+	return false
 }
 
 // BalancerOf returns p as a Balancer. If it is none, every call returns Invalid.

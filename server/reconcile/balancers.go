@@ -24,8 +24,8 @@ const (
 	balanceChanging, balanceFailing, balanceResting = time.Second, 10 * time.Second, 30 * time.Second
 	// balanceBudgeted is added to those at a provider with a budget of calls.
 	balanceBudgeted = 5 * time.Second
-	// balanceTimeout bounds the calls for one group. The next round goes on where they ended.
-	balanceTimeout = 25 * time.Second
+	// balanceTimeout bounds the calls for one group. The next round goes on where they ended. Azure's health calls are slow.
+	balanceTimeout = 2 * time.Minute
 	// maxBalancerText bounds a provider's words in a record.
 	maxBalancerText = 512
 )

@@ -245,6 +245,19 @@ func TestBalancerThatDoesNotAnswerKeepsItsMembers(t *testing.T) {
 	})
 }
 
+func TestRestartWaitsForABalancerThatHasJustFailed(t *testing.T) {
+	for _, op := range []string{"targets", "change-target"} {
+		balancing(t, nil, func(b *balanced) {
+			b.fails(op, errors.New("no answer"))
+			b.to("a", restarts(1))
+			b.rolloutSays("it leaves load balancer sim-a: no answer")
+			b.lasts(10 * time.Minute)
+			b.fails("", nil)
+			b.settles("sim-a", 3)
+		})
+	}
+}
+
 func TestNoBalancerBlocksADeletion(t *testing.T) {
 	for _, kind := range []provider.ErrorKind{provider.Unknown, provider.NotFound} {
 		balancing(t, nil, func(b *balanced) {

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -64,7 +63,7 @@ func (m Member) join(ctx context.Context, api provider.Balancer, report *provisi
 	seen := report.GetTargets()[m.Target.GetMachineId()]
 	m.Detail = seen.GetDetail()
 	switch {
-	case !spec.InGroup(m.Membership):
+	case !provider.InGroup(m.Membership):
 		m.enter(provisionrv1.Membership_STATE_JOINING)
 	case seen == nil, seen.GetState() == provisionrv1.Membership_STATE_DRAINING:
 		m.enter(provisionrv1.Membership_STATE_JOINING)
@@ -83,14 +82,15 @@ func (m Member) leave(ctx context.Context, api provider.Balancer, report *provis
 	seen := report.GetTargets()[m.Target.GetMachineId()]
 	m.Detail = seen.GetDetail()
 	draining := m.State == provisionrv1.Membership_STATE_DRAINING
-	timedOut := draining && time.Since(m.Since.AsTime()) >= spec.DrainTimeout(m.Group)
+	timedOut := draining && time.Since(m.Since.AsTime()) >= provider.DrainTimeout(m.Group)
 	switch {
-	case timedOut && seen != nil:
+	case seen != nil && (timedOut || m.State == provisionrv1.Membership_STATE_OUT):
 		if err := api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_REMOVE); err != nil {
 			return err
 		}
 		m.enter(provisionrv1.Membership_STATE_OUT)
-	case spec.InGroup(m.Membership), seen.GetState() == provisionrv1.Membership_STATE_HEALTHY: // A report may not show a new target yet.
+	case provider.InGroup(m.Membership), // A report may not show a new target yet.
+		seen != nil && !draining, seen.GetState() == provisionrv1.Membership_STATE_HEALTHY:
 		if err := api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_DRAIN); err != nil {
 			return err
 		}

@@ -43,6 +43,7 @@ func TestBalanceTakesOneStep(t *testing.T) {
 		"but not for ever":                 {true, time.Hour, "JOINING", "UNHEALTHY", "UNHEALTHY", "UNSPECIFIED"},
 		"a target may not be listed yet":   {false, 0, "JOINING", "OUT", "DRAINING", "DRAIN"},
 		"an unseen drain takes its time":   {false, time.Second, "DRAINING", "OUT", "DRAINING", "UNSPECIFIED"},
+		"a stray target is removed":        {false, 0, "OUT", "UNHEALTHY", "OUT", "REMOVE"},
 		"and then ends":                    {false, time.Minute, "DRAINING", "OUT", "OUT", "UNSPECIFIED"},
 		"an endless drain ends in removal": {false, time.Minute, "DRAINING", "DRAINING", "OUT", "REMOVE"},
 	} {

@@ -3,7 +3,6 @@ package openstack
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -39,15 +38,6 @@ func (p *Provider) lockMachine(ctx context.Context, machineID string) (s *sessio
 		return nil, nil, err
 	}
 	return s, unlock, nil
-}
-
-// join converts joined errors to one provider error with the first one's kind and all messages.
-func join(err error) error {
-	var e *provider.Error
-	if !errors.As(err, &e) {
-		return err
-	}
-	return &provider.Error{Kind: e.Kind, After: e.After, Message: err.Error(), Err: err}
 }
 
 func (p connected) FindInstances(ctx context.Context, machineID, _ string) (all []driver.Instance[*servers.Server], err error) {

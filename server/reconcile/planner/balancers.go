@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -14,16 +15,25 @@ const forgetMemberAfter = 7 * 24 * time.Hour
 
 // planStages lets the turns begin of machines that have left their load balancers. One that is on its way back leaves again if it needs
 // another interruption, such as the correction of a change that the balancer rejects.
-func (p *planner) planStages(slots []change.Slot) {
+func (p *planner) planStages(b *budget, slots []change.Slot) {
+	balanced := spec.Balanced(b.pool.GetSpec())
 	for _, s := range slots {
 		switch stage := s.Turn.GetStage(); {
 		case p.busy[s.Machine]:
+		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Ready && getsRequests(s.Holder): // Waiting loses nothing.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
 			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
 		case stage == provisionrv1.Turn_STAGE_RETURNING && s.Want.Kind == change.InPlace:
 			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_LEAVING)
 		}
 	}
+}
+
+// getsRequests reports whether a load balancer has yet to accept that a healthy machine leaves.
+func getsRequests(m *provisionrv1.Machine) bool {
+	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), func(r *provisionrv1.Membership) bool {
+		return r.GetState() == provisionrv1.Membership_STATE_HEALTHY
+	})
 }
 
 // endTurn ends the turn of a machine that is at rest, once it is back in its load balancers.

@@ -55,7 +55,7 @@ func (b *budget) planRollout(p *planner) {
 			p.add(Action{Op: Examine, Pool: name})
 		}
 	}
-	p.planStages(input.Slots)
+	p.planStages(b, input.Slots)
 }
 
 // rewordAfter is the least time before a wait is published again only because its words have changed.
