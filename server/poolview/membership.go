@@ -142,10 +142,11 @@ func DrainLimit(m *provisionrv1.Machine) (limit time.Duration) {
 // DrainedAt returns when a machine that was withdrawn at since had left its load balancers, or else when that is no longer waited for.
 func DrainedAt(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) (at time.Time) {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
+		left := record.GetSince().AsTime()
 		if !Drained(record) {
-			return drainDeadline(s, m, since)
+			left = drainDeadline(s, m, record, since)
 		}
-		if left := record.GetSince().AsTime(); left.After(at) {
+		if left.After(at) {
 			at = left
 		}
 	}
@@ -153,9 +154,12 @@ func DrainedAt(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) (at 
 }
 
 // drainDeadline returns until when a machine may drain. A reclaimed one keeps half of its notice for beforeLeaving.
-func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) time.Time {
+func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, record *provisionrv1.Membership, since time.Time) time.Time {
 	if notice := m.GetStatus().GetNotice(); provider.Reclaims(notice) {
 		return since.Add(min(DrainLimit(m), notice.GetAt().AsTime().Sub(since)/2))
+	}
+	if record.GetState() == drainingOut { // A drain that began late gets its whole time.
+		return record.GetSince().AsTime().Add(DrainLimit(m))
 	}
 	return cmp.Or(overlapsUntil(s, m), since).Add(DrainLimit(m))
 }

@@ -42,6 +42,10 @@ need more permissions. Add those that your pools use with --with.`,
 }
 
 func printPolicy(s render.Streams, a permissions.Account, with []string) error {
+	if len(a.Table) == 0 {
+		_, err := fmt.Fprintf(s.Out, "There is no policy. The servers need %s.\n", cmp.Or(a.Credentials, "no credentials"))
+		return err
+	}
 	var known []string
 	var omitted string
 	for _, f := range a.Table.Features() {
@@ -55,10 +59,6 @@ func printPolicy(s render.Streams, a permissions.Account, with []string) error {
 			return errs.New(errs.Invalid, "this kind has no permissions for a feature %q", name).
 				WithHint("features that need some: %s", cmp.Or(strings.Join(known, ", "), "none"))
 		}
-	}
-	if len(a.Table) == 0 {
-		_, err := fmt.Fprintf(s.Out, "There is no policy. The servers need %s.\n", cmp.Or(a.Credentials, "no credentials"))
-		return err
 	}
 	if _, err := fmt.Fprint(s.Out, a.Format(a.Table.With(with...))); err != nil {
 		return err
