@@ -66,7 +66,7 @@ func TestHandMadeRuleShowsInPlanAndAudit(t *testing.T) {
 	}
 
 	changed := c.changes(admitting("web", "81", "10.0.0.0/8"))[0]
-	want := []string{"firewall: - allow tcp 80 from 10.0.0.0/8", "firewall: - allow tcp 3389 from 0.0.0.0/0"}
+	want := []string{"firewall: - allow tcp 3389 from 0.0.0.0/0", "firewall: - allow tcp 80 from 10.0.0.0/8"}
 	if diff := cmp.Diff(want, containing(changed.Provider, "firewall: -")); diff != "" {
 		t.Errorf("removals (-want +got):\n%s", diff)
 	}
