@@ -230,9 +230,6 @@ func (r *run) diskZone(t *testing.T, p provider.Provider) {
 
 // twinDisks checks that a launch leaves the choice between two disks of one identity to an operator.
 func (r *run) twinDisks(t *testing.T, p provider.Provider) {
-	if r.Cloud.Twin == nil {
-		t.Skip("no two disks can have one identity")
-	}
 	const slot = "twin-1"
 	r.once(t, p, r.keeps(t, p, slot, leastGib))
 	first := r.disk(t, p, slot, "")
@@ -259,9 +256,6 @@ func (r *run) twinDisks(t *testing.T, p provider.Provider) {
 
 // cleanShutdown checks that a machine with a kept disk is off before it is deleted, and that no other is waited for.
 func (r *run) cleanShutdown(t *testing.T, p provider.Provider) {
-	if r.Cloud.PowerCuts == nil {
-		t.Skip("the cloud counts no power cuts")
-	}
 	const slot = "shutdown-1"
 	before := r.Cloud.PowerCuts()
 	r.once(t, p, r.keeps(t, p, slot, leastGib))

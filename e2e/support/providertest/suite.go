@@ -131,7 +131,15 @@ func (r *run) runCase(t *testing.T, i int) {
 
 // forEachCase runs f as a subtest for every case that is not excluded, until one fails.
 func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
-	without := maps.Clone(r.Without)
+	// These two controls are optional, so that the tests of released plugins keep passing.
+	without := map[Case]string{}
+	if r.Cloud.Twin == nil {
+		without[TwinDisks] = "the cloud makes no two disks of one identity"
+	}
+	if r.Cloud.PowerCuts == nil {
+		without[CleanShutdown] = "the cloud counts no power cuts"
+	}
+	maps.Copy(without, r.Without)
 	for i, test := range r.tests() {
 		if reason, excepted := without[test.name]; excepted {
 			t.Logf("without %s: %s", test.name, reason)

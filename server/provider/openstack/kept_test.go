@@ -17,7 +17,7 @@ import (
 // TestKeptDisks runs the suite's cases about kept disks and restarts; the others have a real control plane.
 func TestKeptDisks(t *testing.T) {
 	c := newCloud()
-	without := map[providertest.Case]string{}
+	without := map[providertest.Case]string{providertest.DiskZone: "the imitation offers no choice in another zone"}
 	for _, other := range providertest.Cases() {
 		if !slices.Contains(providertest.KeptDisks(), other) && other != providertest.Restart {
 			without[other] = "it has a real control plane"

@@ -61,6 +61,7 @@ func TestConformance(t *testing.T) {
 			})
 		}},
 		Without: without(map[string][]providertest.Case{
+			"a host has no zones": {providertest.DiskZone},
 			"a virtual machine has no machine type, and capacity is the host's memory": {
 				providertest.ResolveType, providertest.ResolveSpot, providertest.PartialBatch,
 				providertest.QuotaTyped, providertest.ResolveQuota, providertest.SendsChoice,
