@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"fmt"
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -24,11 +25,17 @@ func Balanced(p *provisionrv1.PoolSpec) bool {
 	return len(p.GetLoadBalancers()) > 0
 }
 
-// GroupIndex returns the position of the entry that stands for the same targets as group, or -1.
+// GroupName returns a group's name, with its port if it has one. Entries with the same stand for the same targets.
+func GroupName(group *provisionrv1.LoadBalancer) string {
+	if group.GetPort() == 0 {
+		return group.GetName()
+	}
+	return fmt.Sprintf("%s (port %d)", group.GetName(), group.GetPort())
+}
+
+// GroupIndex returns the position of the first entry with a group's [GroupName], or -1.
 func GroupIndex(groups []*provisionrv1.LoadBalancer, group *provisionrv1.LoadBalancer) int {
-	return slices.IndexFunc(groups, func(g *provisionrv1.LoadBalancer) bool {
-		return g.GetName() == group.GetName() && g.GetPort() == group.GetPort()
-	})
+	return slices.IndexFunc(groups, func(g *provisionrv1.LoadBalancer) bool { return GroupName(g) == GroupName(group) })
 }
 
 func checkBalancers(d *document, path string, groups []*provisionrv1.LoadBalancer) {

@@ -38,7 +38,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	policy, timeout := s.State.Read().Pool(m.GetSpec().GetPool()).GetSpec().GetRollout(), planner.RebootDeadline
 	drains := len(policy.GetBeforeLeaving())+len(m.GetStatus().GetLoadBalancers()) > 0
 	if drains {
-		timeout += policy.GetLeaveWithin().AsDuration() + poolview.DrainLimit(m)
+		timeout += policy.GetLeaveWithin().AsDuration() + poolview.LeaveLimit(m)
 	}
 	resp, err := s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 		Id: m.GetMetadata().GetName(), BootId: boot, Reason: reason, Deadline: timestamppb.New(time.Now().Add(timeout)),

@@ -51,7 +51,7 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 // earlier returns the record of the same group among others, or nil.
 func earlier(records []*provisionrv1.Membership, of *provisionrv1.Membership) *provisionrv1.Membership {
 	for _, r := range records {
-		if spec.GroupIndex([]*provisionrv1.LoadBalancer{r.GetGroup()}, of.GetGroup()) == 0 {
+		if spec.GroupName(r.GetGroup()) == spec.GroupName(of.GetGroup()) {
 			return r
 		}
 	}

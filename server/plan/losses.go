@@ -102,7 +102,7 @@ func (l *listing) balancers(was, is *provisionrv1.Pool) {
 	for _, at := range spec.Providers(was.GetSpec()) {
 		for _, group := range spec.Balancers(was.GetSpec(), at) {
 			if !state.Names(is, at) || spec.GroupIndex(spec.Balancers(is.GetSpec(), at), group) < 0 {
-				l.add("the machines leave load balancer %s of provider %s", group.GetName(), at)
+				l.add("the machines leave load balancer %s of provider %s", spec.GroupName(group), at)
 			}
 		}
 	}

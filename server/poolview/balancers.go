@@ -75,7 +75,7 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 		case record.GetState() == drainingOut && record.GetError() == "":
 			return fmt.Sprintf("it drains from load balancer %s, for %s at most", name, provider.DrainTimeout(record.GetGroup()))
 		case Withdrawn(m) && !Drained(record):
-			return strings.TrimSuffix(fmt.Sprintf("it leaves load balancer %s: %s", name, record.GetError()), ": ")
+			return strings.TrimSuffix(fmt.Sprintf("it leaves load balancer %s: %s", name, cmp.Or(record.GetError(), record.GetDetail())), ": ")
 		case !Withdrawn(m) && Serves(m) && record.GetState() != healthy && record.GetState() != noGroup:
 			return fmt.Sprintf("it waits for load balancer %s: %s", name, words)
 		}

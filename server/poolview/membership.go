@@ -15,7 +15,11 @@ import (
 )
 
 const (
-	// leaveSlack is how long the calls that take a machine out of a group may take, or fail, before its drainTimeout counts anyway.
+	// BalanceTimeout bounds one round of calls for a pool's groups. The next goes on where they ended. Azure's health calls are slow.
+	BalanceTimeout = 2 * time.Minute
+	// answerWithin is how soon a withdrawn machine is recorded as draining, or with an error: after the round under way, and another.
+	answerWithin = 2 * BalanceTimeout
+	// leaveSlack is how long the calls that take a machine out of a group may fail before its drainTimeout counts anyway.
 	leaveSlack = 30 * time.Second
 	// overlap is how long a replaced machine may stay in its groups for its replacement to get healthy there.
 	overlap = 5 * time.Minute
@@ -28,6 +32,13 @@ type Seat struct {
 	*provisionrv1.Membership
 	// Named is set if the machine's spec has the group, and Wanted if the machine belongs there now.
 	Named, Wanted bool
+	// Returns is set for a group that the pool is exchanging, which a machine that is out for now may need again.
+	Returns bool
+}
+
+// Recorded reports whether the machine's status keeps the seat.
+func (s Seat) Recorded() bool {
+	return s.Named || !Drained(s.Membership) || s.State == leftOut && (s.Wanted || s.Returns)
 }
 
 // Seats returns the places that a pool's machines have in load balancers, or should have. The pool may have been deleted.
@@ -54,6 +65,7 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 			case seat.Named:
 				seat.Wanted = wanted || seat.State == healthy && now.Before(overlapsUntil(s, m)) && !admitted(s, successor(s, m))
 			case !wanted, !switches:
+				seat.Returns = switches
 			case !admitted(s, m):
 				seat.Wanted = seat.State != drainingOut
 			case provider.InGroup(seat.Membership):
@@ -131,12 +143,20 @@ func Drained(m *provisionrv1.Membership) bool {
 	return m.GetState() == leftOut || m.GetState() == noGroup
 }
 
-// DrainLimit returns the longest time for which a machine is waited for to leave its load balancers.
+// DrainLimit returns the longest time that a machine takes to leave load balancers that answer at once.
 func DrainLimit(m *provisionrv1.Machine) (limit time.Duration) {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
 		limit = max(limit, leaveSlack+provider.DrainTimeout(record.GetGroup()))
 	}
 	return limit
+}
+
+// LeaveLimit is [DrainLimit] for balancers that are slow to answer.
+func LeaveLimit(m *provisionrv1.Machine) time.Duration {
+	if len(m.GetStatus().GetLoadBalancers()) == 0 {
+		return 0
+	}
+	return answerWithin + DrainLimit(m)
 }
 
 // DrainedAt returns when a machine that was withdrawn at since had left its load balancers, or else when that is no longer waited for.
@@ -161,5 +181,9 @@ func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, record *provision
 	if record.GetState() == drainingOut { // A drain that began late gets its whole time.
 		return record.GetSince().AsTime().Add(DrainLimit(m))
 	}
-	return cmp.Or(overlapsUntil(s, m), since).Add(DrainLimit(m))
+	since = cmp.Or(overlapsUntil(s, m), since)
+	if record.GetError() != "" {
+		return since.Add(DrainLimit(m))
+	}
+	return since.Add(LeaveLimit(m))
 }

@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -24,8 +23,6 @@ const (
 	balanceChanging, balanceFailing, balanceResting = time.Second, 10 * time.Second, 30 * time.Second
 	// balanceBudgeted is added to those at a provider with a budget of calls.
 	balanceBudgeted = 5 * time.Second
-	// balanceTimeout bounds the calls for one group. The next round goes on where they ended. Azure's health calls are slow.
-	balanceTimeout = 2 * time.Minute
 	// maxBalancerText bounds a provider's words in a record.
 	maxBalancerText = 512
 )
@@ -72,15 +69,26 @@ func (t *term) balance(ctx context.Context) {
 func (c caller) balancePool(ctx context.Context, pool string) {
 	var last time.Time
 	for provider.Sleep(ctx, balanceChanging) == nil {
+		changed := c.Store.Watch(state.TablePools, state.TableMachines, state.TableSlots)
 		s := c.Store.Read()
 		seats := poolview.Seats(s, pool, time.Now())
 		if len(seats) == 0 && !spec.Balanced(s.Pool(pool).GetSpec()) {
 			return
 		}
-		if slices.ContainsFunc(seats, func(seat poolview.Seat) bool { return time.Since(last) >= c.balancePace(seat) }) {
+		rest := balanceResting
+		for _, seat := range seats {
+			rest = min(rest, c.balancePace(seat)-time.Since(last))
+		}
+		if rest <= 0 {
 			c.balanceGroups(ctx, seats)
 			c.recordSeats(ctx, seats)
 			last = time.Now()
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(rest):
 		}
 	}
 }
@@ -102,20 +110,17 @@ func (c caller) balancePace(seat poolview.Seat) (pace time.Duration) {
 
 // balanceGroups takes each group one step further, and brings the seats' memberships up to date.
 func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
-	type key struct {
-		provider, name string
-		port           uint32
-	}
+	type key struct{ provider, group string }
 	groups := map[key][]driver.Member{}
 	for _, seat := range seats {
 		m, status, choice := seat.Machine, seat.Machine.GetStatus(), seat.Machine.GetStatus().GetLaunch().GetChoice()
-		k := key{m.GetSpec().GetProvider(), seat.Group.GetName(), seat.Group.GetPort()}
+		k := key{m.GetSpec().GetProvider(), spec.GroupName(seat.Group)}
 		groups[k] = append(groups[k], driver.Member{Wanted: seat.Wanted, Membership: seat.Membership, Target: &provisionrv1.BalancerTarget{
 			MachineId: m.GetMetadata().GetName(), ProviderId: status.GetProviderId(), Address: status.GetAddress(),
 			Zone: choice.GetZone(), Subnet: choice.GetSubnet(),
 		}})
 	}
-	ctx, cancel := context.WithTimeout(ctx, balanceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, poolview.BalanceTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for k, members := range groups {
@@ -137,7 +142,7 @@ func (c caller) recordSeats(ctx context.Context, seats []poolview.Seat) {
 		m := seats[0].Machine
 		record := &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName()}
 		for ; len(seats) > 0 && seats[0].Machine == m; seats = seats[1:] {
-			if seat := seats[0]; seat.Named || !poolview.Drained(seat.Membership) {
+			if seat := seats[0]; seat.Recorded() {
 				seat.Detail, seat.Error = text.Clip(seat.Detail, maxBalancerText), text.Clip(seat.Error, maxBalancerText)
 				record.Memberships = append(record.Memberships, seat.Membership)
 			}

@@ -183,6 +183,38 @@ func TestEveryTurnLeavesTheBalancersFirst(t *testing.T) {
 	}
 }
 
+func TestSlowBalancerIsWaitedFor(t *testing.T) {
+	for _, name := range []string{"deletion", "scale-in"} {
+		balancing(t, nil, func(b *balanced) {
+			b.clouds["a"].TargetsLatency.Store(int64(110 * time.Second))
+			b.lasts(40 * time.Second) // A round is under way.
+			interruptions[name](b)
+		})
+	}
+}
+
+func TestBalancerThatStaysBusyIsReported(t *testing.T) {
+	balancing(t, nil, func(b *balanced) {
+		b.lasts(10 * time.Minute)
+		b.fails("change-target", provider.Errorf(provider.Held, "it is locked"))
+		b.to("a", restarts(1))
+		b.rolloutSays("it leaves load balancer sim-a: waiting: it is locked")
+		if took := b.Until("it is reported", func(*state.Snapshot) bool { return b.events("BalancerFailed") > 0 }); took < 3*time.Minute {
+			t.Errorf("reported after %s already", took)
+		}
+		b.fails("", nil)
+		b.settles("sim-a", 3)
+	})
+}
+
+func TestTurnReturnsToABalancerThatIsBeingExchanged(t *testing.T) {
+	balancing(t, nil, func(b *balanced) {
+		b.healthyAtLeast = 0
+		b.to("a", behind("missing"), restarts(1))
+		b.settles("sim-a", 3)
+	})
+}
+
 func TestRolloutSaysWhichBalancerItWaitsFor(t *testing.T) {
 	balancing(t, nil, func(b *balanced) {
 		b.to("a", restarts(1))

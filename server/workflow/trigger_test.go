@@ -138,6 +138,23 @@ func TestMachineStaysForItsDrainingWorkflow(t *testing.T) {
 	})
 }
 
+func TestDrainingWorkflowWaitsForTheBalancer(t *testing.T) {
+	inWorld(t, 0, func(w *world) {
+		balanced := func(s *provisionrv1.PoolSpec) { s.LoadBalancers = []*provisionrv1.LoadBalancer{{Name: "sim-a"}} }
+		w.triggered(`{event: MachineDraining, parameters: {x: MACHINE}}`,
+			`{name: stop, machines: {names: ["{{ .Params.x }}"], steps: [{run: [sleep, 2m]}]}}`)
+		w.Pool("web", 2, balanced)
+		time.Sleep(2 * time.Minute)
+		id := w.Read().Slot("web-2").GetHolder()
+		before := w.cloud.Target("sim-a", id)
+		w.Pool("web", 1, balanced)
+		w.untilStarted("web-2 sleep 2m")
+		if is := w.cloud.Target("sim-a", id); before != provisionrv1.Membership_STATE_HEALTHY || is != provisionrv1.Membership_STATE_OUT {
+			t.Errorf("the target was %s, and is %s when the command starts", before, is)
+		}
+	})
+}
+
 func TestBeforeLeavingOutlivesSessionAndLeader(t *testing.T) {
 	inWorld(t, 2, func(w *world) {
 		w.Pool("web", 1, func(s *provisionrv1.PoolSpec) {

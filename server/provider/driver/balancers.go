@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -33,7 +34,7 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 	}
 	report, unread := api.Targets(ctx, group, targets)
 	for _, m := range members {
-		err := unread
+		err, wasBusy := unread, strings.HasPrefix(m.Detail, busy)
 		switch {
 		case provider.KindOf(unread) == provider.NotFound:
 			m.enter(provisionrv1.Membership_STATE_NO_GROUP)
@@ -44,13 +45,27 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 		default:
 			err = m.leave(ctx, api, report)
 		}
-		m.Error = ""
 		if provider.KindOf(err) == provider.Held {
-			m.Detail = err.Error()
-		} else if err != nil {
+			err = m.tolerate(err, wasBusy)
+		}
+		if m.Error = ""; err != nil {
 			m.Error = err.Error()
 		}
 	}
+}
+
+// busy begins the detail of a member whose last call was answered with Held.
+const busy = "waiting: "
+
+// tolerate notes that the balancer is busy, and returns the error only if it stays so for longer than other changes explain.
+func (m Member) tolerate(held error, wasBusy bool) error {
+	if !wasBusy && m.State != provisionrv1.Membership_STATE_DRAINING {
+		m.Since = timestamppb.Now()
+	}
+	if m.Detail = busy + held.Error(); time.Since(m.Since.AsTime()) < joinWithin+provider.DrainTimeout(m.Group) {
+		return nil
+	}
+	return held
 }
 
 func (m Member) enter(state provisionrv1.Membership_State) {

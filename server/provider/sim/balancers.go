@@ -45,6 +45,9 @@ func (c *Cloud) targetState(key targetKey) provisionrv1.Membership_State {
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
+	if err := wait(ctx, time.Duration(p.cloud.TargetsLatency.Load())); err != nil {
+		return nil, err
+	}
 	report := &provisionrv1.BalancerReport{Targets: map[string]*provisionrv1.BalancerReport_Target{}, ShowsDraining: true}
 	return report, p.call(ctx, opTargets, "", func() error {
 		if !strings.HasPrefix(group.GetName(), "sim-") {

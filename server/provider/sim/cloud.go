@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -22,6 +23,8 @@ type Cloud struct {
 	Latency time.Duration
 	// LaunchLatency comes on top for launches, before they act.
 	LaunchLatency time.Duration
+	// TargetsLatency comes on top for reading a group of a load balancer, in nanoseconds.
+	TargetsLatency atomic.Int64
 	// Lag bounds how long lists lag behind what launches and terminations did. Zero: not at all.
 	Lag time.Duration
 	// Capabilities of its providers; UserDataLimit 0 is 16 KiB, and ListPage 0 lists everything in one call.

@@ -54,5 +54,5 @@ func (p *planner) steerTurn(op Op, m *provisionrv1.Machine, stage provisionrv1.T
 func (p *planner) hasRequests(m *provisionrv1.Machine) bool {
 	drains := func(r *provisionrv1.Membership) bool { return !poolview.Drained(r) && r.GetError() == "" }
 	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), drains) && !p.stopped(m) &&
-		!p.due(m.GetStatus().GetSince().AsTime().Add(poolview.DrainLimit(m)))
+		!p.due(poolview.DrainedAt(p.Snapshot, m, m.GetStatus().GetSince().AsTime()))
 }

@@ -89,7 +89,7 @@ func (b *budget) interrupt(p *planner, s change.Step) {
 			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
 		}
 		if a.Later {
-			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.DrainLimit(m)) + leaveWithin(b.pool.GetSpec().GetRollout()))
+			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(b.pool.GetSpec().GetRollout()))
 		}
 		p.add(a)
 	default:
