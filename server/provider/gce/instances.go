@@ -42,10 +42,11 @@ func (p connected) FindInstances(ctx context.Context, machineID, providerID stri
 			names = append(names, zone+"/"+instanceName(machineID))
 		}
 	}
-	for i, err := range p.instances(ctx, p.compute, p.machineFilter(machineID)) {
-		if err != nil {
-			return nil, err
-		}
+	instances, err := p.instances(ctx, p.compute, p.machineFilter(machineID))
+	if err != nil {
+		return nil, err
+	}
+	for _, i := range instances {
 		if i.Labels[machineLabel] == machineID {
 			names = append(names, base(i.Zone)+"/"+i.Name)
 		}

@@ -36,10 +36,11 @@ func (p *Provider) Launch(ctx context.Context, request provider.LaunchRequest) (
 	if r.GetAttempt() > 1 {
 		// The earlier attempt failed, but a stale leader may have repeated it since. Lists may still show the failed instance, so confirm
 		// each entry with a direct lookup.
-		for listed, err := range p.instances(ctx, api, p.machineFilter(r.GetMachineId())) {
-			if err != nil {
-				return provider.Instance{}, err
-			}
+		instances, err := p.instances(ctx, api, p.machineFilter(r.GetMachineId()))
+		if err != nil {
+			return provider.Instance{}, err
+		}
+		for _, listed := range instances {
 			if listed.Labels[machineLabel] != r.GetMachineId() {
 				continue
 			}

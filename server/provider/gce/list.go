@@ -46,10 +46,11 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 			return nil, err
 		}
 		var all []provider.Instance
-		for i, err := range p.instances(ctx, api, "labels."+clusterLabel+"="+p.cluster) {
-			if err != nil {
-				return nil, err
-			}
+		instances, err := p.instances(ctx, api, "labels."+clusterLabel+"="+p.cluster)
+		if err != nil {
+			return nil, err
+		}
+		for _, i := range instances {
 			all = append(all, instanceOf(i))
 		}
 		return driver.WithLeftovers(all, left), nil
@@ -69,25 +70,18 @@ func (p *Provider) leftoverDisks(ctx context.Context, api *compute.Service) ([]p
 	})
 }
 
-// instances yields the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
+// instances returns the cluster's instances of the region that match a filter. Some servers ignore filters, so it rechecks the
 // cluster label, and the caller must recheck the rest.
-func (p *Provider) instances(ctx context.Context, api *compute.Service, filter string) iter.Seq2[*compute.Instance, error] {
+func (p *Provider) instances(ctx context.Context, api *compute.Service, filter string) (found []*compute.Instance, _ error) {
 	inAll := func(token string) (page[*compute.Instance], error) {
 		out, err := api.Instances.AggregatedList(p.project).Filter(filter).MaxResults(listPage).PageToken(token).
 			Fields(scoped, "items/*/instances"+instanceItem).Context(ctx).Do()
 		if err != nil {
 			return page[*compute.Instance]{}, err
 		}
-		of := page[*compute.Instance]{next: out.NextPageToken, unreachables: out.Unreachables}
-		if out.Warning != nil {
-			of.warning = out.Warning.Code
-		}
+		of := page[*compute.Instance]{next: out.NextPageToken, unreachables: out.Unreachables, warning: val(out.Warning).Code}
 		for scope, list := range out.Items {
-			warning := ""
-			if list.Warning != nil {
-				warning = list.Warning.Code
-			}
-			of.scopes = append(of.scopes, inScope[*compute.Instance]{base(scope), list.Instances, warning})
+			of.scopes = append(of.scopes, inScope[*compute.Instance]{base(scope), list.Instances, val(list.Warning).Code})
 		}
 		return of, nil
 	}
@@ -96,26 +90,18 @@ func (p *Provider) instances(ctx context.Context, api *compute.Service, filter s
 		if err != nil {
 			return page[*compute.Instance]{}, err
 		}
-		of := page[*compute.Instance]{next: out.NextPageToken, scopes: []inScope[*compute.Instance]{{zone, out.Items, ""}}}
-		if out.Warning != nil {
-			of.warning = out.Warning.Code
-		}
-		return of, nil
+		return page[*compute.Instance]{next: out.NextPageToken, scopes: []inScope[*compute.Instance]{{zone, out.Items, val(out.Warning).Code}}}, nil
 	}
-	return func(yield func(*compute.Instance, error) bool) {
-		for s, err := range regional(ctx, p, api, "instances", inAll, inZone) {
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			for _, i := range s.items {
-				i.Zone = cmp.Or(i.Zone, s.zone)
-				if i.Labels[clusterLabel] == p.cluster && i.Labels[machineLabel] != "" && !yield(i, nil) {
-					return
-				}
+	scopes, err := regional(ctx, p, api, "instances", inAll, inZone)
+	for _, s := range scopes {
+		for _, i := range s.items {
+			i.Zone = cmp.Or(i.Zone, s.zone)
+			if i.Labels[clusterLabel] == p.cluster && i.Labels[machineLabel] != "" {
+				found = append(found, i)
 			}
 		}
 	}
+	return found, err
 }
 
 // unusedDisks returns the cluster's disks of the region that match a filter, that end with their machine, and that no instance
@@ -133,16 +119,9 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 		if err != nil {
 			return page[*compute.Disk]{}, err
 		}
-		of := page[*compute.Disk]{next: out.NextPageToken, unreachables: out.Unreachables}
-		if out.Warning != nil {
-			of.warning = out.Warning.Code
-		}
+		of := page[*compute.Disk]{next: out.NextPageToken, unreachables: out.Unreachables, warning: val(out.Warning).Code}
 		for scope, list := range out.Items {
-			warning := ""
-			if list.Warning != nil {
-				warning = list.Warning.Code
-			}
-			of.scopes = append(of.scopes, inScope[*compute.Disk]{base(scope), list.Disks, warning})
+			of.scopes = append(of.scopes, inScope[*compute.Disk]{base(scope), list.Disks, val(list.Warning).Code})
 		}
 		return of, nil
 	}
@@ -151,17 +130,11 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 		if err != nil {
 			return page[*compute.Disk]{}, err
 		}
-		of := page[*compute.Disk]{next: out.NextPageToken, scopes: []inScope[*compute.Disk]{{zone, out.Items, ""}}}
-		if out.Warning != nil {
-			of.warning = out.Warning.Code
-		}
-		return of, nil
+		return page[*compute.Disk]{next: out.NextPageToken, scopes: []inScope[*compute.Disk]{{zone, out.Items, val(out.Warning).Code}}}, nil
 	}
 	var found []*compute.Disk
-	for s, err := range regional(ctx, p, api, "disks", inAll, inZone) {
-		if err != nil {
-			return nil, err
-		}
+	scopes, err := regional(ctx, p, api, "disks", inAll, inZone)
+	for _, s := range scopes {
 		for _, d := range s.items {
 			d.Zone = cmp.Or(d.Zone, s.zone)
 			if d.Labels[clusterLabel] == p.cluster {
@@ -169,7 +142,7 @@ func (p *Provider) disksOf(ctx context.Context, api *compute.Service, filter str
 			}
 		}
 	}
-	return found, nil
+	return found, err
 }
 
 // inconclusive turns NotFound and Invalid into Unknown, because a failed call does not prove that a resource is absent.

@@ -98,10 +98,11 @@ func byMetric(all []*compute.Quota) map[string]*compute.Quota {
 
 // machinesOf counts the instances of a pool.
 func (p *Provider) machinesOf(ctx context.Context, api *compute.Service, pool string) (n int64, err error) {
-	for i, err := range p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")") {
-		if err != nil {
-			return 0, err
-		}
+	instances, err := p.instances(ctx, api, "(labels."+clusterLabel+"="+p.cluster+") (labels."+poolLabel+"="+labelValue(pool)+")")
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range instances {
 		if i.Labels[poolLabel] == labelValue(pool) {
 			n++
 		}

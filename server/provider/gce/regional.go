@@ -3,7 +3,6 @@ package gce
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"strings"
 
@@ -27,66 +26,50 @@ type inScope[T any] struct {
 	warning string // its code
 }
 
-// regional yields the items in the region's zones, using an aggregated list or, if the server has none, one list per zone. An error
-// means that the list is incomplete.
+// regional returns the items in the region's zones, using an aggregated list or, if the server has none, one list per zone.
 func regional[T any](ctx context.Context, p *Provider, api *compute.Service, what string,
 	inAll func(token string) (page[T], error), inZone func(zone, token string) (page[T], error),
-) iter.Seq2[inScope[T], error] {
-	return func(yield func(inScope[T], error) bool) {
-		// pages yields one list, and returns false where there is no more to yield.
-		pages := func(next func(token string) (page[T], error)) bool {
-			for token := ""; ; {
-				of, err := next(token)
-				if err == nil {
-					err = p.checkComplete(what, of.unreachables, of.warning)
-				}
-				if err != nil {
-					yield(inScope[T]{}, inconclusive(p.classify("list "+what, err)))
-					return false
-				}
-				slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
-				for _, s := range of.scopes {
-					if !p.inRegion(s.zone) {
-						continue
-					}
-					if err := p.checkComplete(what, nil, s.warning); err != nil {
-						yield(inScope[T]{}, err)
-						return false
-					}
-					if !yield(s, nil) {
-						return false
-					}
-				}
-				if token = of.next; token == "" {
-					return true
-				}
+) ([]inScope[T], error) {
+	all, err := scopesOf(p, what, inAll)
+	if !p.unimplemented(ctx, err, what+" are listed zone by zone") {
+		return all, inconclusive(p.classify("list "+what, err))
+	}
+	zones, err := p.zones(ctx, api)
+	if err == nil && len(zones) == 0 {
+		err = provider.Errorf(provider.Unknown, "gce: cannot list %s: region %s has no zones", what, p.region)
+	}
+	for _, zone := range zones {
+		some, err := scopesOf(p, what, func(token string) (page[T], error) { return inZone(zone, token) })
+		if err != nil {
+			return nil, inconclusive(p.classify("list "+what, err))
+		}
+		all = append(all, some...)
+	}
+	return all, inconclusive(err)
+}
+
+// scopesOf reads all pages of a list, or fails.
+func scopesOf[T any](p *Provider, what string, next func(token string) (page[T], error)) (all []inScope[T], _ error) {
+	for token := ""; ; {
+		of, err := next(token)
+		err = cmp.Or(err, p.checkComplete(what, of.unreachables, of.warning))
+		slices.SortFunc(of.scopes, func(a, b inScope[T]) int { return cmp.Compare(a.zone, b.zone) })
+		for _, s := range of.scopes {
+			if p.inRegion(s.zone) {
+				all, err = append(all, s), cmp.Or(err, p.checkComplete(what, nil, s.warning))
 			}
-		}
-		first, err := inAll("")
-		if !p.unimplemented(ctx, err, what+" are listed zone by zone") {
-			pages(func(token string) (page[T], error) {
-				if token == "" {
-					return first, err
-				}
-				return inAll(token)
-			})
-			return
-		}
-		zones, err := p.zones(ctx, api)
-		if err == nil && len(zones) == 0 {
-			err = provider.Errorf(provider.Unknown, "gce: cannot list %s: region %s has no zones", what, p.region)
 		}
 		if err != nil {
-			yield(inScope[T]{}, inconclusive(err))
-			return
+			return nil, err
 		}
-		for _, zone := range zones {
-			if !pages(func(token string) (page[T], error) { return inZone(zone, token) }) {
-				return
-			}
+		if token = of.next; token == "" {
+			return all, nil
 		}
 	}
 }
+
+// val returns what an optional field points to, or the zero value.
+func val[T any](field *T) T { return *cmp.Or(field, new(T)) }
 
 // checkComplete returns an error if a page may be missing items of this region. Other regions and their zones are ignored. Since
 // version 2026-09-01 of the API, which the client library asks for or exceeds, an aggregated list names them without being told to.
