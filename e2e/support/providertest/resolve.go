@@ -128,3 +128,21 @@ func (r *run) resolveQuota(t *testing.T, p provider.Provider) {
 	_, err := p.Resolve(t.Context(), r.wish(t, p, room+1))
 	wants(t, "Resolve of more machines than the quota allows", err, provider.QuotaExceeded)
 }
+
+// checkCountsOnce requires that a pool which has all its machines needs no more of any quota.
+func (r *run) checkCountsOnce(t *testing.T, p provider.Provider) {
+	checker, ok := p.(provider.Checker)
+	if !ok {
+		t.Log("excluded: the provider is no Checker")
+		return
+	}
+	request := r.request(t, p)
+	i := r.launch(t, p, request)
+	r.until(t, p, "it runs", func(all map[string]provider.Instance) bool { return all[i.MachineID].State == provider.Running })
+	for _, f := range checker.Check(t.Context(), r.wish(t, p, 1), request.Request.GetChoice()) {
+		if detail := f.GetDetail(); strings.HasSuffix(detail, " needed") && !strings.HasSuffix(detail, " 0 needed") {
+			t.Errorf("%s: %s", f.GetSubject(), detail)
+		}
+	}
+	r.terminate(t, p, i)
+}

@@ -51,6 +51,7 @@ func (r *run) tests() []test {
 		{ResolveSpot, true, r.resolveSpot},
 		{ResolveTypos, len(r.Typos) > 0, r.resolveTypos},
 		{ResolveQuota, c.Quota != nil, r.resolveQuota},
+		{CheckCountsOnce, c.Quota != nil, r.checkCountsOnce},
 		{Life, true, r.life},
 		{Restart, true, r.restart},
 		{ConcurrentLaunch, true, r.concurrent},

@@ -9,6 +9,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // checkup is one run of Check.
@@ -40,13 +41,8 @@ func (p *Provider) Check(ctx context.Context, wish *provisionrv1.Wish, choice *p
 	}
 	c.permissions(ctx)
 	running, err := c.describeAll(ctx, filter("instance-state-name", "pending", "running"))
-	// Machines that the pool has need no more room.
-	more := int(wish.GetCount())
-	for _, i := range running {
-		if alive(i) && c.belongs(i.Tags, "") && tag(i.Tags, provider.TagPool) == wish.GetPool() {
-			more = max(0, more-1)
-		}
-	}
+	own := slices.DeleteFunc(slices.Clone(running), func(i types.Instance) bool { return !alive(i) || !c.belongs(i.Tags, "") })
+	more := int(driver.Missing(wish, own, func(i types.Instance) string { return tag(i.Tags, provider.TagPool) }))
 	if err != nil {
 		c.findings.Unknown(provider.Quota, "vCPUs", err.Error())
 	} else {

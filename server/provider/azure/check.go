@@ -19,13 +19,14 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, choice *prov
 	var f provider.Findings
 	subnet, err := p.subnetFor(ctx, w)
 	p.checkPermissions(ctx, &f, w, subnet.id)
-	p.checkQuotas(ctx, &f, w, choice)
+	count, _ := p.missing(ctx, w) // The caller reports a list that fails.
+	p.checkQuotas(ctx, &f, w, choice, count)
 	if err != nil {
 		f.Unknown(provider.Route, "packages", err.Error())
 		return f
 	}
 	used, limit := subnet.room()
-	f.Room("addresses of subnet "+subnet.name, used, limit, int64(max(1, w.GetCount())), "add a subnet to the virtual network")
+	f.Room("addresses of subnet "+subnet.name, used, limit, count, "add a subnet to the virtual network")
 	switch how, ok, err := p.wayOut(ctx, w, subnet); {
 	case err != nil:
 		f.Unknown(provider.Route, "packages", err.Error())
@@ -124,8 +125,7 @@ func (p *Provider) checkPermissions(ctx context.Context, f *provider.Findings, w
 }
 
 // checkQuotas reports the quotas of a choice. Without one, it takes the size that the wish would get if quotas did not matter.
-func (p *Provider) checkQuotas(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, choice *provisionrv1.Choice) {
-	count := int64(max(1, w.GetCount()))
+func (p *Provider) checkQuotas(ctx context.Context, f *provider.Findings, w *provisionrv1.Wish, choice *provisionrv1.Choice, count int64) {
 	if w.GetPlacement().GetPublicAddress() {
 		p.checkAddressQuota(ctx, f, count)
 	}

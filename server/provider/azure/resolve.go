@@ -147,17 +147,16 @@ func (p *Provider) offer(ctx context.Context, m market) (offer *provisionrv1.Off
 	if offer, err = m.offer(count); provider.KindOf(err) != provider.QuotaExceeded || count == 1 {
 		return offer, err
 	}
-	// The count may include machines that exist, and so are in use already.
-	vms, err := p.listVMs(ctx)
-	if err != nil {
+	if count, err = p.missing(ctx, m.wish); err != nil {
 		return nil, err
 	}
-	for _, vm := range vms {
-		if tag(vm.Tags, provider.TagPool) == m.wish.GetPool() {
-			count--
-		}
-	}
-	return m.offer(max(0, count))
+	return m.offer(count)
+}
+
+// missing returns how many machines of a wish do not exist yet: all, if that cannot be told.
+func (p *Provider) missing(ctx context.Context, w *provisionrv1.Wish) (int64, error) {
+	vms, err := p.listVMs(ctx)
+	return driver.Missing(w, vms, func(vm armcompute.VirtualMachine) string { return tag(vm.Tags, provider.TagPool) }), err
 }
 
 // offer returns the choices for count more machines. Most families have no quota in a new subscription, so a wish that names no types

@@ -19,10 +19,6 @@ const choiceLimit = 64
 // Type is a machine type, as it is for one wish.
 type Type struct {
 	provider.MachineType
-	// ID is what a launch names, and a pool may. Default: the name.
-	ID string
-	// Rank orders types before their cost does, element by element.
-	Rank []float64
 	// RootGiB is the size of a root disk that comes with the type.
 	RootGiB int
 	// Places are where the wish can have it, in order.
@@ -43,7 +39,7 @@ func Places(zones []string) (all []Place) {
 	return all
 }
 
-// LastIf is an element of [Type.Rank].
+// LastIf is an element of [provider.MachineType.Rank].
 func LastIf(last bool) float64 {
 	if last {
 		return 1
@@ -75,29 +71,6 @@ func NewestImage[T any](all []T, name func(T) string, matches func(T) bool, oldT
 	return newest, found
 }
 
-// PickTypes is [provider.PickTypes] with ranks and IDs.
-func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
-	all = slices.SortedFunc(slices.Values(all), func(a, b Type) int {
-		return cmp.Or(slices.Compare(a.Rank, b.Rank), cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name))
-	})
-	var catalogue []provider.MachineType
-	named := map[string]bool{}
-	for position, t := range all {
-		t.Cost = float64(position)
-		// Each name may be there only once, or it would be ambiguous.
-		if !named[t.Name] {
-			catalogue, named[t.Name] = append(catalogue, t.MachineType), true
-		}
-		if t.Name = t.ID; !named[t.ID] && slices.Contains(h.GetTypes(), t.ID) {
-			catalogue, named[t.ID] = append(catalogue, t.MachineType), true
-		}
-	}
-	found, err := provider.PickTypes(catalogue, h)
-	for _, t := range found {
-		picked = append(picked, all[int(t.Cost)])
-	}
-	return picked, err
-}
 
 // SmallestDisks keeps the types with the least root disk. An image needs a disk as large as its machine's, so it then fits all types.
 func SmallestDisks(types []Type) []Type {
@@ -146,6 +119,17 @@ func Shorten(choices []*provisionrv1.Choice) []*provisionrv1.Choice {
 		choices = slices.Concat(choices[:choiceLimit/2], choices[fallback:])
 	}
 	return choices[:min(choiceLimit, len(choices))]
+}
+
+// Missing returns how many machines of a wish are not among the cluster's yet. The others are part of what the account uses.
+func Missing[T any](w *provisionrv1.Wish, machines []T, poolOf func(T) string) int64 {
+	count := int64(w.GetCount())
+	for _, m := range machines {
+		if poolOf(m) == w.GetPool() {
+			count--
+		}
+	}
+	return max(0, count)
 }
 
 // Quota is a limit of the account, and what each machine of some type takes of it. A negative limit is none.

@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/hetznercloud/hcloud-go/v2/hcloud/schema"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 // Check implements provider.Checker.
@@ -49,7 +52,9 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 		f.Unknown(provider.Route, out, err.Error())
 		return f
 	}
-	f.Room("members of network "+n.Name, int64(n.members()), networkSize, int64(w.GetCount()), "put further pools into another network")
+	servers, _ := p.servers(ctx, nil) // The caller reports a list that fails.
+	more := driver.Missing(w, servers, func(s schema.Server) string { return s.Labels[provider.TagPool] })
+	f.Room("members of network "+n.Name, int64(n.members()), networkSize, more, "put further pools into another network")
 	if how, ok := n.wayOut(w); ok {
 		f.OK(provider.Route, out, how)
 	} else {

@@ -3,7 +3,6 @@ package openstack
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/limits"
 	"github.com/gophercloud/gophercloud/v2/openstack/compute/v2/servers"
@@ -30,13 +29,11 @@ func (p *Provider) withinQuota(
 	count := int(wish.GetCount())
 	fit, _, _ := allowed(answer.Absolute, count, choices)
 	if len(fit) < len(choices) {
-		// The count includes existing machines, which are already part of the usage.
 		all, err := p.servers(ctx, s, "")
 		if err != nil {
 			return nil, nil, err
 		}
-		all = slices.DeleteFunc(all, func(server servers.Server) bool { return server.Metadata[keyPool] != wish.GetPool() })
-		count = max(count-len(all), 0)
+		count = int(driver.Missing(wish, all, func(server servers.Server) string { return server.Metadata[keyPool] }))
 	}
 	fit, why, warnings := allowed(answer.Absolute, count, choices)
 	if len(fit) == 0 {
