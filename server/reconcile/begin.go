@@ -162,11 +162,15 @@ func forKeptDisks(ctx context.Context, p provider.Provider, m *provisionrv1.Mach
 	if err != nil {
 		return nil, err
 	}
-	choices := offer.GetChoices()
+	choices, seen := offer.GetChoices(), map[uint32]bool{}
 	for _, d := range disks {
 		if d.GetSet() != set || !slices.Contains(kept, d.GetNumber()) {
 			continue
 		}
+		if seen[d.GetNumber()] {
+			continue // The launch refuses twins, and says what to do.
+		}
+		seen[d.GetNumber()] = true
 		near := inZoneOf(d, choices)
 		if len(near) == 0 {
 			return nil, provider.Errorf(provider.NoCapacity, "disk %d of %s (%s) is in zone %s, and machines are offered in %s: add the disk's zone to the pool's placement",
