@@ -37,9 +37,6 @@ var exempt = map[string][]string{
 		"Repository", "Package", "Download", "File", "UserAccount", "Group", "Ssh", "KernelModule", "Swap", "Networking", "PoolVpn",
 		"OsPolicy", "Ntp", "Firewall", "Service", "Command", "Timer", "ServiceCertificate", "Check", "StaticRecord",
 	},
-	"the model has no requests; see TestEveryTurnLeavesTheBalancersFirst": {
-		"PoolSpec.load_balancers", "ProviderSettings.load_balancers", "LoadBalancer",
-	},
 	"the model's disks have no devices or partitions": {"Filesystem.device", "Filesystem.partition"},
 }
 

@@ -7,6 +7,7 @@
 //
 //   - No service starts without its slot's latest kept data, and no machine that has served is deleted, unless a plan or a fault said so.
 //   - What a plan predicts happens, and a command or run reaches each slot once, or names it.
+//   - While the clouds answer, no machine is interrupted while a load balancer sends it requests.
 //   - Once faults stop, every pool settles, or waits with a true reason and a command that ends the wait.
 //
 // A seed yields a script, and a script decides its run. One that fails is shrunk and printed; in testdata it becomes a test.

@@ -15,12 +15,17 @@ import (
 )
 
 // Edits of a pool's spec, in groups that are drawn equally often. "PATH: YAML" sets a field, and null removes it.
-var edits = [][]string{moves, moves, diskEdits, diskEdits, replacing, policies, policies, configs, settings}
+var edits = [][]string{moves, moves, diskEdits, diskEdits, replacing, policies, policies, configs, settings, balancers}
 
 var moves = []string{
 	"move PROVIDER", "move PROVIDER", "move PROVIDER", "move PROVIDER",
 	"move <east west|west north|north east west>; providerPolicy: <spread|fallback>",
 	"move east; network: inner",
+}
+
+var balancers = []string{
+	"loadBalancers: <[{name: sim-a}]|[{name: sim-c, port: 80, drainTimeout: 20s}]|[{name: sim-a}, {name: sim-b}]|null>",
+	"loadBalancers: [{name: sim-a}]; perProvider.west.loadBalancers: <[{name: sim-b}]|null>",
 }
 
 var diskEdits = []string{

@@ -32,6 +32,7 @@ func (w *walk) hit(fault, target string) error {
 		cloud.PowerOff(m.id)
 	case "vanishes":
 		cloud.Remove(reconciletest.ClusterID, m.id)
+		m.off = true
 	case "silent":
 		m.silent = true
 	default:
@@ -64,7 +65,7 @@ func (w *walk) disturb(how, name string) error {
 		return nil
 	})
 	for _, p := range w.pools {
-		p.troubled = p.troubled || how != "well"
+		p.troubled, p.undrained = p.troubled || how != "well", p.undrained || how == "down"
 	}
 	return nil
 }

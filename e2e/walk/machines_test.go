@@ -88,6 +88,7 @@ func (w *walk) followClouds() {
 		if !slices.Contains(present, m) {
 			w.Connect(m.id, false)
 			w.checkDeletion(m)
+			w.checkDrained(m, "is deleted")
 		}
 	}
 	w.machines = present
@@ -120,6 +121,9 @@ func (w *walk) work(m *machine) {
 	w.mu.Lock()
 	boots := w.boots[m.id]
 	w.mu.Unlock()
+	if m.boots != boots {
+		w.checkDrained(m, "reboots")
+	}
 	switch status := w.Read().Machine(m.id).GetStatus(); {
 	case m.off, m.silent, m.boots != boots, status.GetPhase() == provisionrv1.Phase_PHASE_GONE:
 		m.boots, m.seen = boots, nil
@@ -153,7 +157,10 @@ func (w *walk) runAgent(m *machine) {
 		return
 	}
 	before := m.config
-	if m.converge(); before != "" && m.config != "" && m.config != before {
+	if m.converge(); before != "" && m.config != before {
+		w.checkDrained(m, "stops its service")
+	}
+	if before != "" && m.config != "" && m.config != before {
 		m.busy, m.seen = time.Now().Add(restartTakes), nil
 		w.reportBusy(m)
 		return

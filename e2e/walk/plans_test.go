@@ -25,6 +25,8 @@ type pool struct {
 	turnsOver bool
 	// troubled means that something has happened since it last settled for which a rollout may halt.
 	troubled bool
+	// undrained means that since then a cloud has been down, or the operator has done without turns.
+	undrained bool
 	// predictions are those of the plan that led to generation.
 	generation  uint64
 	predictions []prediction
@@ -151,7 +153,7 @@ func (w *walk) checkSettled(p *pool) {
 		}
 	}
 	s := stored.GetSpec()
-	p.predictions, p.troubled = nil, false
+	p.predictions, p.troubled, p.undrained = nil, false, false
 	p.turnsOver = p.turnsOver && (cmp.Or(s.GetTtl(), s.GetMachineTtl(), s.GetSpot().GetReturnAfter()) != nil || s.GetScaling() != nil)
 	for _, m := range w.machinesOf(p.name) {
 		if lacks := w.lacks(m, s); lacks != "" {

@@ -43,6 +43,7 @@ var themes = []struct {
 	{[]string{"apply", "scale", "rollout undo", "machine replace"}, [][]string{moves, diskEdits, diskEdits}},
 	{[]string{"apply", "fault", "rollout undo", "workflow run"}, [][]string{configs, configs, policies}},
 	{[]string{"apply", "fault", "cloud", "scale", "delete machine", "machine hold"}, [][]string{moves, moves, policies}},
+	{[]string{"apply", "rollout undo", "workflow run"}, [][]string{balancers, configs, configs, policies}},
 }
 
 // draw returns the script of a seed. Most steps come while those before are still under way.
@@ -57,7 +58,7 @@ func draw(seed uint64) []string {
 		patterns = append(patterns, slices.Repeat([]string{v.name + " " + v.argument}, v.weight)...)
 	}
 	groups := slices.Concat(edits, slices.Repeat(theme.edits, 8))
-	script := []string{fmt.Sprint("order ", seed), pick(dice, expand("apply db<| add wal>")), "settle"}
+	script := []string{fmt.Sprint("order ", seed), pick(dice, expand("apply db<| add wal| loadBalancers: [{name: sim-a}]>")), "settle"}
 	for range steps {
 		var some []string
 		for range pick(dice, []int{1, 1, 2, 2, 3}) {

@@ -60,7 +60,7 @@ func (w *walk) settled(name string) bool {
 	}
 	for _, m := range machines {
 		unbaked := stored.Spec.GetBake() && len(w.clouds[m.provider].Images()) == 0
-		if m.off || !m.reclaimed.IsZero() || m.desired.GetHold() != nil || unbaked {
+		if m.off || !m.reclaimed.IsZero() || m.desired.GetHold() != nil || unbaked || !w.isBalanced(m, stored.Spec) {
 			return false
 		}
 	}

@@ -147,6 +147,9 @@ func (w *walk) pause(name string) error {
 }
 
 func (w *walk) resume(name, flag string) error {
+	if flag != "" {
+		w.pools[name].undrained = true
+	}
 	return failure(w.ResumeRollout(w.ctx, &provisionrv1.ResumeRolloutRequest{Pool: strings.TrimPrefix(name, "--all"), AtOnce: flag != ""}))
 }
 
