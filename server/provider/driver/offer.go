@@ -71,7 +71,6 @@ func NewestImage[T any](all []T, name func(T) string, matches func(T) bool, oldT
 	return newest, found
 }
 
-
 // SmallestDisks keeps the types with the least root disk. An image needs a disk as large as its machine's, so it then fits all types.
 func SmallestDisks(types []Type) []Type {
 	least := slices.MinFunc(types, func(a, b Type) int { return a.RootGiB - b.RootGiB }).RootGiB
