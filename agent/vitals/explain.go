@@ -1,10 +1,8 @@
 package vitals
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -18,9 +16,6 @@ import (
 )
 
 const (
-	// journalLines is how many of a run's last lines are searched for the cause.
-	journalLines   = "100"
-	journalTimeout = 3 * time.Second
 	// lastWords is how long before the end of a run a line may have been written to explain it.
 	lastWords = 3 * time.Second
 	// bannerLines is how many lines below a banner are taken for its text.
@@ -45,9 +40,7 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 func (m *Monitor) ExplainReload(ctx context.Context, unit string, run host.Detail, asked time.Time) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	since := fmt.Sprintf("@%d.%06d", asked.Unix(), asked.Nanosecond()/1000)
-	// A daemon may try the new files in a process of whose ID systemd knows nothing.
-	entries := m.journal(ctx, run, "--since", since, "SYSLOG_IDENTIFIER="+logName(run), "+")
+	entries := m.journal(ctx, run, "--since", moment(asked.UnixMicro()))
 	f := &converge.Failure{
 		Kind: cannotStart, Cause: "cannot reload " + unit, Command: m.logsCommand(cmp.Or(run.ID, unit)),
 		Next: "the service is left running; the agent tries the reload again, at least once a minute",
@@ -109,67 +102,9 @@ func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 	return one.why
 }
 
-// entry is a line of the journal.
-type entry struct {
-	text string
-	at   time.Duration
-	// own means that the unit wrote it, and not systemd.
-	own bool
-	// alert means that it has one of the two highest priorities of syslog(3).
-	alert bool
-}
-
-// logName returns the name under which a unit's program most likely logs.
-func logName(run host.Detail) string { return strings.TrimSuffix(run.ID, ".service") }
-
-// journal returns the last lines of a run, or none if they cannot be read (systemd.journal-fields(7)). On a busy machine a process may
-// be gone before journald has looked up its unit, and then only its ID or name tells whose line it is.
-func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...string) (entries []entry) {
-	if run.Invocation == "" {
-		return nil
-	}
-	// The last lines may still be on their way. If this fails, those that have arrived must do.
-	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
-	starter := fmt.Sprint(run.Starter)
-	r, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: append(options,
-		"--boot", "--lines", journalLines, "--output", "json", "--output-fields", "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_PID,_SYSTEMD_UNIT",
-		"_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter,
-	)})
-	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
-	masks := m.host.Masks()
-	for line := range bytes.Lines(r.Stdout) {
-		var e struct {
-			Message  json.RawMessage `json:"MESSAGE"`
-			Priority string          `json:"PRIORITY"`
-			Name     string          `json:"SYSLOG_IDENTIFIER"`
-			PID      string          `json:"_PID"`
-			Unit     string          `json:"_SYSTEMD_UNIT"`
-			Micros   int64           `json:"__MONOTONIC_TIMESTAMP,string"`
-		}
-		err := json.Unmarshal(line, &e)
-		guessed := e.PID == starter || e.Name == logName(run)
-		if foreign := guessed && e.Unit != "" && e.Unit != run.ID; err != nil || foreign {
-			continue
-		}
-		// A message with control characters, such as colours, is an array of bytes.
-		var text string
-		var raw []byte
-		if json.Unmarshal(e.Message, &text) != nil && json.Unmarshal(e.Message, &raw) == nil {
-			text = strings.ToValidUTF8(colours.ReplaceAllString(string(raw), ""), "?")
-		}
-		for part := range strings.Lines(masks.Replace(text)) {
-			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
-				entries = append(entries, entry{part, time.Duration(e.Micros) * time.Microsecond, e.PID != "1", e.Priority == "0" || e.Priority == "1"})
-			}
-		}
-	}
-	return entries
-}
-
 var (
-	digits  = regexp.MustCompile(`[0-9]+`)
-	colours = regexp.MustCompile(`\x1b\[[0-9;]*m`)
-	banner  = regexp.MustCompile(`[*=#!-]{3} .* [*=#!-]{3,}$`)
+	digits = regexp.MustCompile(`[0-9]+`)
+	banner = regexp.MustCompile(`[*=#!-]{3} .* [*=#!-]{3,}$`)
 	// complaints match the lines that may be a cause, the most telling kind first.
 	complaints = []*regexp.Regexp{
 		regexp.MustCompile(`^(Caused by|panic): `),

@@ -374,12 +374,15 @@ func TestCureByHandIsAnnouncedOnce(t *testing.T) {
 	})
 }
 
-func TestReloadIsExplainedByANamesakeOnlyIfItHasNoOtherUnit(t *testing.T) {
+func TestLinesThatJournaldCouldNotPlaceExplainAFailure(t *testing.T) {
 	test(t, app, func(m *machine) {
-		m.commands.Answer("journalctl", `{"MESSAGE":"invalid key","_PID":"7","SYSLOG_IDENTIFIER":"web"}
-			{"MESSAGE":"invalid flag","_PID":"8","SYSLOG_IDENTIFIER":"web","_SYSTEMD_UNIT":"other.service"}`)
+		m.commands.Answer("journalctl", `{"MESSAGE":"failed!","_PID":"6","__REALTIME_TIMESTAMP":"5000000"}`)
+		m.commands.Answer("journalctl --since @4.900000 --until @5.100000", `{"MESSAGE":"invalid key","_PID":"7","SYSLOG_IDENTIFIER":"web"}
+			{"MESSAGE":"in line 3","_PID":"7","SYSLOG_IDENTIFIER":"sh","_SYSTEMD_UNIT":"web.service"}
+			{"MESSAGE":"of another unit","_PID":"8","SYSLOG_IDENTIFIER":"web","_SYSTEMD_UNIT":"other.service"}
+			{"MESSAGE":"of another run","_PID":"9","_SYSTEMD_UNIT":"web.service","_SYSTEMD_INVOCATION_ID":"def"}`)
 		f := m.monitor.ExplainReload(m.Context(), "web.service", host.Detail{ID: "web.service", Invocation: "abc"}, time.Now())
-		if f.Cause != "cannot reload web.service: invalid key" || len(f.Evidence) != 1 {
+		if f.Cause != "cannot reload web.service: invalid key" || len(f.Evidence) != 3 {
 			m.Errorf("got %+v", *f)
 		}
 	})

@@ -1,0 +1,106 @@
+package vitals
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+)
+
+const (
+	// journalLines is how many of a run's last lines are searched for the cause.
+	journalLines   = "100"
+	journalTimeout = 3 * time.Second
+	// strayMicros is how long before a run's first line, or after its last, journald may file another one. It reads its sockets in turns.
+	strayMicros = 100_000
+)
+
+var colours = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+
+// entry is a line of the journal.
+type entry struct {
+	text string
+	at   time.Duration
+	// own means that the unit wrote it, and not systemd.
+	own bool
+	// alert means that it has one of the two highest priorities of syslog(3).
+	alert bool
+}
+
+// record is what journalctl prints (systemd.journal-fields(7)).
+type record struct {
+	Message    json.RawMessage `json:"MESSAGE"`
+	Priority   string          `json:"PRIORITY"`
+	Name       string          `json:"SYSLOG_IDENTIFIER"`
+	PID        string          `json:"_PID"`
+	Unit       string          `json:"_SYSTEMD_UNIT"`
+	Invocation string          `json:"_SYSTEMD_INVOCATION_ID"`
+	Monotonic  int64           `json:"__MONOTONIC_TIMESTAMP,string"`
+	Realtime   int64           `json:"__REALTIME_TIMESTAMP,string"`
+}
+
+// journal returns the last lines of a run, or none if they cannot be read. On a busy machine a process may be gone before journald has
+// looked up its run, and then only its ID, or its name and the time, tell whose line it is.
+func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...string) (entries []entry) {
+	if run.Invocation == "" {
+		return nil
+	}
+	// The last lines may still be on their way. If this fails, those that have arrived must do.
+	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
+	starter, name := fmt.Sprint(run.Starter), strings.TrimSuffix(run.ID, ".service")
+	all := m.records(ctx, append(options, "_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter)...)
+	all = slices.DeleteFunc(all, func(r record) bool { return r.PID == starter && cmp.Or(r.Unit, run.ID) != run.ID })
+	if len(all) == 0 {
+		return nil
+	}
+	since, until := moment(all[0].Realtime-strayMicros), moment(all[len(all)-1].Realtime+strayMicros)
+	for _, r := range m.records(ctx, "--since", since, "--until", until, "SYSLOG_IDENTIFIER="+name, "+", "_SYSTEMD_UNIT="+run.ID) {
+		if r.Invocation == "" && r.PID != starter && cmp.Or(r.Unit, r.Name+".service") == run.ID {
+			all = append(all, r)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b record) int { return cmp.Compare(a.Monotonic, b.Monotonic) })
+	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
+	masks := m.host.Masks()
+	for _, r := range all {
+		for part := range strings.Lines(masks.Replace(r.text())) {
+			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
+				entries = append(entries, entry{part, time.Duration(r.Monotonic) * time.Microsecond, r.PID != "1", r.Priority == "0" || r.Priority == "1"})
+			}
+		}
+	}
+	return entries
+}
+
+func (m *Monitor) records(ctx context.Context, query ...string) (all []record) {
+	out, _ := m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Timeout: journalTimeout, Args: append(query,
+		"--boot", "--lines", journalLines, "--output", "json",
+		"--output-fields", "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_PID,_SYSTEMD_UNIT,_SYSTEMD_INVOCATION_ID",
+	)})
+	for line := range bytes.Lines(out.Stdout) {
+		var r record
+		if json.Unmarshal(line, &r) == nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// text returns the message. One with control characters, such as colours, is an array of bytes.
+func (r record) text() (text string) {
+	var raw []byte
+	if json.Unmarshal(r.Message, &text) != nil && json.Unmarshal(r.Message, &raw) == nil {
+		return strings.ToValidUTF8(colours.ReplaceAllString(string(raw), ""), "?")
+	}
+	return text
+}
+
+// moment writes microseconds since 1970 for journalctl (systemd.time(7)).
+func moment(micros int64) string { return fmt.Sprintf("@%d.%06d", micros/1e6, micros%1e6) }
