@@ -162,7 +162,7 @@ const (
 	PartialBatch       Case = "PartialBatch"
 	QuotaTyped         Case = "QuotaTyped"
 	ResolveQuota       Case = "ResolveQuota"
-	CheckCountsOnce    Case = "CheckCountsOnce"
+	QuotaCountsOnce    Case = "QuotaCountsOnce"
 	Throttling         Case = "Throttling"
 	OrphanSweep        Case = "OrphanSweep"
 	DuplicatesPruned   Case = "DuplicatesPruned"

@@ -129,20 +129,28 @@ func (r *run) resolveQuota(t *testing.T, p provider.Provider) {
 	wants(t, "Resolve of more machines than the quota allows", err, provider.QuotaExceeded)
 }
 
-// checkCountsOnce requires that a pool which has all its machines needs no more of any quota.
-func (r *run) checkCountsOnce(t *testing.T, p provider.Provider) {
-	checker, ok := p.(provider.Checker)
-	if !ok {
-		t.Log("excluded: the provider is no Checker")
-		return
-	}
-	request := r.request(t, p)
+// running launches a machine, and waits until it is listed as running.
+func (r *run) running(t *testing.T, p provider.Provider, request provider.LaunchRequest) provider.Instance {
 	i := r.launch(t, p, request)
 	r.until(t, p, "it runs", func(all map[string]provider.Instance) bool { return all[i.MachineID].State == provider.Running })
-	for _, f := range checker.Check(t.Context(), r.wish(t, p, 1), request.Request.GetChoice()) {
+	return i
+}
+
+// quotaCountsOnce requires that a pool which has all its machines needs no more of any quota.
+func (r *run) quotaCountsOnce(t *testing.T, p provider.Provider) {
+	a, b := r.running(t, p, r.request(t, p)), r.running(t, p, r.request(t, p))
+	r.Cloud.Quota(t, 0)
+	wish := r.wish(t, p, 2)
+	choice := r.resolve(t, p, wish)[0]
+	var findings provider.Findings
+	if checker, ok := p.(provider.Checker); ok {
+		findings = checker.Check(t.Context(), wish, choice)
+	}
+	for _, f := range findings {
 		if detail := f.GetDetail(); strings.HasSuffix(detail, " needed") && !strings.HasSuffix(detail, " 0 needed") {
 			t.Errorf("%s: %s", f.GetSubject(), detail)
 		}
 	}
-	r.terminate(t, p, i)
+	r.terminate(t, p, a)
+	r.terminate(t, p, b)
 }

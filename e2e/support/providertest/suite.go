@@ -51,7 +51,7 @@ func (r *run) tests() []test {
 		{ResolveSpot, true, r.resolveSpot},
 		{ResolveTypos, len(r.Typos) > 0, r.resolveTypos},
 		{ResolveQuota, c.Quota != nil, r.resolveQuota},
-		{CheckCountsOnce, c.Quota != nil, r.checkCountsOnce},
+		{QuotaCountsOnce, c.Quota != nil, r.quotaCountsOnce},
 		{Life, true, r.life},
 		{Restart, true, r.restart},
 		{ConcurrentLaunch, true, r.concurrent},
@@ -132,13 +132,16 @@ func (r *run) runCase(t *testing.T, i int) {
 
 // forEachCase runs f as a subtest for every case that is not excluded, until one fails.
 func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
-	// These two controls are optional, so that the tests of released plugins keep passing.
+	// These controls are optional, so that the tests of released plugins keep passing.
 	without := map[Case]string{}
 	if r.Cloud.Twin == nil {
 		without[TwinDisks] = "the cloud makes no two disks of one identity"
 	}
 	if r.Cloud.PowerCuts == nil {
 		without[CleanShutdown] = "the cloud counts no power cuts"
+	}
+	if r.Cloud.Quota == nil {
+		without[QuotaCountsOnce] = "the cloud has no quota"
 	}
 	maps.Copy(without, r.Without)
 	for i, test := range r.tests() {

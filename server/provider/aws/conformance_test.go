@@ -76,7 +76,7 @@ func suite(t *testing.T, c *cloud) providertest.Config {
 		Timeout: 20 * time.Second,
 		Without: map[providertest.Case]string{
 			providertest.ResolveQuota:    noQuota,
-			providertest.CheckCountsOnce: "a check tries calls that the suite's policy forbids: see TestCheckQuota",
+			providertest.QuotaCountsOnce: "a check tries calls that the suite's policy forbids: see TestCheckQuota",
 		},
 		Cloud: providertest.Controls{
 			Capacity: func(t *testing.T, more int) {

@@ -47,7 +47,9 @@ func (p *Provider) Check(ctx context.Context, w *provisionrv1.Wish, _ *provision
 		}
 	}
 	if hasStore && hasTemplate {
-		checkSpace(&f, store, w, choice, template)
+		missing, _ := p.missing(ctx, s, w) // The caller reports a list that fails.
+		least, most := space(w, missing, choice, template)
+		checkSpace(&f, store, least, most)
 	}
 	return f
 }
@@ -82,10 +84,9 @@ func (p *Provider) checkPrivileges(ctx context.Context, f *provider.Findings, ki
 	return nil
 }
 
-func checkSpace(f *provider.Findings, store object, w *provisionrv1.Wish, choice *provisionrv1.Choice, template object) {
+func checkSpace(f *provider.Findings, store object, least, most int64) {
 	const remedy = "free space on the datastore, or extend it"
 	summary, subject := get[types.DatastoreSummary](store, "summary"), "GiB on datastore "+store.name()
-	least, most := space(w, choice, template)
 	switch {
 	case !summary.Accessible:
 		f.Missing(provider.Quota, subject, "the datastore is not accessible", "reconnect it to its hosts")

@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/vmware/govmomi/vim25/types"
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
 const (
@@ -54,10 +56,16 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 			"set dnsServers or httpProxy in Network "+w.GetNetwork().GetMetadata().GetName())
 	}
 	free := get[types.DatastoreSummary](store, "summary").FreeSpace
-	switch least, most := space(w, choice, template); {
+	count := int64(w.GetCount())
+	if count > 1 { // A launch asks for one more.
+		if count, err = p.missing(ctx, s, w); err != nil {
+			return nil, err
+		}
+	}
+	switch least, most := space(w, count, choice, template); {
 	case least > free:
 		return nil, provider.Errorf(provider.QuotaExceeded, "vsphere: %d machines need %d GiB to start, and datastore %s has %d GiB free",
-			w.GetCount(), inGiB(least), store.name(), free/gib)
+			count, inGiB(least), store.name(), free/gib)
 	case most > free:
 		offer.Warnings = append(offer.Warnings, fmt.Sprintf(
 			"the disks of %d machines can grow to %d GiB, and datastore %s has %d GiB free",
@@ -135,9 +143,18 @@ func (p *Provider) poolIn(s *site, cluster, store, group object) (ref, error) {
 	return s.descend(what, get[ref](cluster, "resourcePool"), p.spec.GetResourcePool())
 }
 
-// space returns the bytes that the machines of a wish need to start, and when their disks are full. Each has a swap file of the size of
-// its memory. Kept disks may exist already, so they do not count for the start.
-func space(w *provisionrv1.Wish, choice *provisionrv1.Choice, template object) (least, most int64) {
+// missing returns how many machines of a wish do not exist yet: all, if that cannot be told.
+func (p *Provider) missing(ctx context.Context, s *site, w *provisionrv1.Wish) (int64, error) {
+	all, err := p.machines(ctx, s)
+	return driver.Missing(w, all, func(m *machine) string {
+		slot := m.text(extra(provider.TagSlot))
+		return slot[:max(0, strings.LastIndex(slot, "-"))]
+	}), err
+}
+
+// space returns the bytes that a wish's missing machines need to start, and all of them when their disks are full. Each has a swap file of
+// the size of its memory. Kept disks may exist already, so they do not count for the start.
+func space(w *provisionrv1.Wish, missing int64, choice *provisionrv1.Choice, template object) (least, most int64) {
 	swap := int64(choice.GetMemoryMib()) << 20
 	least, most = swap+get[int64](template, "summary.storage.committed"), swap
 	for n, disk := range devicesOf(template).disks() {
@@ -154,7 +171,7 @@ func space(w *provisionrv1.Wish, choice *provisionrv1.Choice, template object) (
 			least += size
 		}
 	}
-	return least * int64(w.GetCount()), most * int64(w.GetCount())
+	return least * missing, most * int64(w.GetCount())
 }
 
 func inGiB(bytes int64) int64 { return (bytes + gib - 1) / gib }
