@@ -414,8 +414,11 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
 	known := p.recall(m.GetMetadata().GetName())
 	switch answered := status.GetProviderId() != ""; {
-	case answered && (known.OwnLaunch || status.GetAttempt() <= 1):
+	case answered && known.OwnLaunch:
 		return time.Time{}
+	case answered && status.GetAttempt() <= 1:
+		// Reads may not show a new instance yet, and only the server that launched it can make up for that.
+		return status.GetLaunchedAt().AsTime()
 	case known.OwnLaunch:
 		return known.LaunchEnded
 	case answered:
