@@ -261,7 +261,7 @@ func TestPlanForClouds(t *testing.T) {
 		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)), nil},
 		"another leader's launch, too new to be listed": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 1, timestamppb.New(now.Add(-3))
-		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)), nil},
+		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).local(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }), nil},
 		"attempts of this leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
 		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).with(func(v *planner.View) {
