@@ -30,6 +30,7 @@ func (w *walk) hit(fault, target string) error {
 		return nil
 	case "dies":
 		cloud.PowerOff(m.id)
+		m.off = true
 	case "vanishes":
 		cloud.Remove(reconciletest.ClusterID, m.id)
 		m.off = true

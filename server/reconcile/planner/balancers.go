@@ -56,3 +56,9 @@ func (p *planner) hasRequests(m *provisionrv1.Machine) bool {
 	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), drains) && !p.stopped(m) &&
 		!p.due(poolview.DrainedAt(p.Snapshot, m, m.GetStatus().GetSince().AsTime()))
 }
+
+// drainsFirst reports whether a hand-over would stop the services of a deleted holder that still has requests.
+func (p *planner) drainsFirst(s *slot) bool {
+	justDeleted := poolview.Serves(s.holder) && getsRequests(s.holder)
+	return s.heir.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil && (justDeleted || p.hasRequests(s.holder))
+}

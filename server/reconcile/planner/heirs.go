@@ -79,7 +79,7 @@ func (p *planner) planHeir(b *budget, s *slot) {
 		p.move(m, p.exitPhase(b, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
-	if !s.keepsName() && s.living() && !s.copying() {
+	if !s.keepsName() && s.living() && !s.copying() && !p.drainsFirst(s) {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
 			why = "its machine was deleted"
