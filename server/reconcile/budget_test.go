@@ -17,7 +17,7 @@ const rareLists = 60
 func TestOldListFailsNoMachine(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.ListPage, w.cloud.Capabilities.CallsPerHour = 50, rareLists
-		w.Boot = 2 * time.Minute
+		w.SetBoot(2 * time.Minute)
 		w.Pool("web", 1)
 		w.Start(ctx, nil)
 		w.Until("it is ready", w.Ready("web", 1))

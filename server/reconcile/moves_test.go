@@ -191,7 +191,7 @@ func TestBrokenPlaceCostsNoMachine(t *testing.T) {
 	}{
 		"no quota":      {fail("launch", provider.QuotaExceeded), "as the test says"},
 		"no such image": {fail("resolve", provider.Invalid), "web-1 cannot move to provider b: the provider cannot supply it: as the test says"},
-		"no boot":       {func(m *mover) { m.Boot = time.Hour }, "web-1 has not moved to provider b within 2m0s: its replacement is booting"},
+		"no boot":       {func(m *mover) { m.SetBoot(time.Hour) }, "web-1 has not moved to provider b within 2m0s: its replacement is booting"},
 		"no address": {func(m *mover) {
 			m.Apply(reconciletest.NetworkObject("b", "b", "10.89.0.0/32", true))
 		}, "has no free address"},

@@ -123,7 +123,7 @@ func (w *spotWorld) onDemand() (n int) {
 func TestNothingHoldsTheDrainOfAReclaimedPool(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.fill(4, spot, leaving)
-		w.Boot = time.Minute
+		w.SetBoot(time.Minute)
 		w.pause("by a user")
 		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{
 			Id: w.Read().Slot("web-1").GetHolder(), Until: timestamppb.New(time.Now().Add(time.Hour)),
@@ -168,7 +168,7 @@ func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 				w.fill(1, spot)
-				w.Boot = c.boot
+				w.SetBoot(c.boot)
 				id := w.reclaim("web-1")
 				took := w.Until("it leaves the names", func(s *state.Snapshot) bool { return !poolview.Serves(s.Machine(id)) })
 				if took < c.serves-time.Second || took > c.serves+5*time.Second {
@@ -254,7 +254,7 @@ func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 			t.Fatalf("without spot capacity: want two quiet tries and the same instances, got %d and\n%s", tries, w.Describe())
 		}
 		w.cloud.SetFault(nil)
-		w.Boot = 20 * time.Second
+		w.SetBoot(20 * time.Second)
 		w.Until("all are spot machines", func(s *state.Snapshot) bool {
 			if len(w.cloud.Instances()) > 4 || poolview.Of(s, s.Pool("web")).Available < 2 {
 				t.Fatalf("more than one machine is exchanged:\n%s", w.Describe())

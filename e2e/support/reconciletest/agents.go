@@ -103,6 +103,13 @@ func (w *World) setSession(id string, connected bool) (changed bool) {
 	return true
 }
 
+// SetBoot changes Config.Boot while agents run.
+func (w *World) SetBoot(takes time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.Boot = takes
+}
+
 // Break selects the slots whose machines boot but never hold a session.
 func (w *World) Break(broken func(slot string) bool) {
 	w.mu.Lock()
@@ -179,9 +186,12 @@ func (w *World) agent(id string) {
 	if _, seen := w.appeared[id]; !seen {
 		w.appeared[id] = now
 	}
+	w.mu.Lock()
+	booted := w.appeared[id].Add(w.Boot)
+	w.mu.Unlock()
 	key := "key-" + id
 	switch {
-	case now.Before(w.appeared[id].Add(w.Boot)):
+	case now.Before(booted):
 	case status.GetBootStage() == "":
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BootStage{BootStage: &raftlogv1.BootStage{Id: id, Stage: "started"}}})
 	case w.isBroken(m.GetSpec().GetSlot()):
