@@ -23,19 +23,6 @@ type MachineType struct {
 	Special bool
 	// Unfit says why the type does not suit the wish, for reasons other than its size and architecture.
 	Unfit string
-	// ID is what a launch names, and a pool may. Default: the name.
-	ID string
-	// Rank orders types before their cost does, element by element.
-	Rank []float64
-}
-
-// Typed is a MachineType, or a struct that embeds one.
-type Typed interface{ machineType() MachineType }
-
-func (t MachineType) machineType() MachineType { return t }
-
-func (t MachineType) compare(o MachineType) int {
-	return cmp.Or(slices.Compare(t.Rank, o.Rank), cmp.Compare(t.Cost, o.Cost), cmp.Compare(t.Name, o.Name))
 }
 
 // Architecture returns the GOARCH value that a wish asks for.
@@ -47,30 +34,27 @@ func AllDisks(h *provisionrv1.Hardware) []*provisionrv1.Disk {
 }
 
 // PickTypes returns the types that hardware.types names, in its order, or else the cheapest few that suit. Its errors are Invalid.
-func PickTypes[T Typed](all []T, h *provisionrv1.Hardware) (picked []T, _ error) {
-	all = slices.SortedFunc(slices.Values(all), func(a, b T) int { return a.machineType().compare(b.machineType()) })
-	var names []string
-	for _, t := range all {
-		names = append(names, t.machineType().Name)
-	}
+func PickTypes(all []MachineType, h *provisionrv1.Hardware) ([]MachineType, error) {
+	var picked []MachineType
 	for _, name := range h.GetTypes() {
-		i := slices.IndexFunc(all, func(t T) bool { return t.machineType().Name == name || t.machineType().ID == name })
-		if i < 0 {
-			return nil, Errorf(Invalid, "there is no machine type %q%s", name, Suggest(name, names))
+		t, err := Find("machine type", name, all, func(t MachineType) []string { return []string{t.Name} })
+		if err != nil {
+			return nil, err
 		}
-		if why := all[i].machineType().unfit(h); why != "" {
+		if why := t.unfit(h); why != "" {
 			return nil, Errorf(Invalid, "machine type %s is not suitable: %s", name, why)
 		}
-		picked = append(picked, all[i])
+		picked = append(picked, t)
 	}
 	if len(picked) > 0 {
 		return picked, nil
 	}
-	picked = slices.DeleteFunc(all, func(t T) bool { return t.machineType().Special || t.machineType().unfit(h) != "" })
+	picked = slices.DeleteFunc(slices.Clone(all), func(t MachineType) bool { return t.Special || t.unfit(h) != "" })
 	if len(picked) == 0 {
 		return nil, Errorf(Invalid, "no general machine type for %s has %d processors and %d MiB and suits the pool: ask for less, or set hardware.types",
 			Architecture(h), h.GetCpus(), h.GetMemoryMib())
 	}
+	slices.SortFunc(picked, func(a, b MachineType) int { return cmp.Or(cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name)) })
 	return picked[:min(offeredTypes, len(picked))], nil
 }
 

@@ -46,7 +46,7 @@ func (p *connected) findTypes(ctx context.Context, w *provisionrv1.Wish) ([]driv
 			catalogue = append(catalogue, t)
 		}
 	}
-	return provider.PickTypes(catalogue, h)
+	return driver.PickTypes(catalogue, h)
 }
 
 // types returns all types of the region.

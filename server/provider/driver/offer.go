@@ -19,6 +19,10 @@ const choiceLimit = 64
 // Type is a machine type, as it is for one wish.
 type Type struct {
 	provider.MachineType
+	// ID is what a launch names, and a pool may. Default: the name.
+	ID string
+	// Rank orders types before their cost does, element by element.
+	Rank []float64
 	// RootGiB is the size of a root disk that comes with the type.
 	RootGiB int
 	// Places are where the wish can have it, in order.
@@ -39,7 +43,7 @@ func Places(zones []string) (all []Place) {
 	return all
 }
 
-// LastIf is an element of [provider.MachineType.Rank].
+// LastIf is an element of [Type.Rank].
 func LastIf(last bool) float64 {
 	if last {
 		return 1
@@ -69,6 +73,30 @@ func NewestImage[T any](all []T, name func(T) string, matches func(T) bool, oldT
 		}
 	}
 	return newest, found
+}
+
+// PickTypes is [provider.PickTypes] with ranks and IDs.
+func PickTypes(all []Type, h *provisionrv1.Hardware) (picked []Type, _ error) {
+	all = slices.SortedFunc(slices.Values(all), func(a, b Type) int {
+		return cmp.Or(slices.Compare(a.Rank, b.Rank), cmp.Compare(a.Cost, b.Cost), cmp.Compare(a.Name, b.Name))
+	})
+	var catalogue []provider.MachineType
+	named := map[string]bool{}
+	for position, t := range all {
+		t.Cost = float64(position)
+		// Each name may be there only once, or it would be ambiguous.
+		if !named[t.Name] {
+			catalogue, named[t.Name] = append(catalogue, t.MachineType), true
+		}
+		if t.Name = t.ID; !named[t.ID] && slices.Contains(h.GetTypes(), t.ID) {
+			catalogue, named[t.ID] = append(catalogue, t.MachineType), true
+		}
+	}
+	found, err := provider.PickTypes(catalogue, h)
+	for _, t := range found {
+		picked = append(picked, all[int(t.Cost)])
+	}
+	return picked, err
 }
 
 // SmallestDisks keeps the types with the least root disk. An image needs a disk as large as its machine's, so it then fits all types.

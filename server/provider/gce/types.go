@@ -132,10 +132,10 @@ func (p *Provider) hardware(ctx context.Context, api *compute.Service, w *provis
 		t.Special = t.Special || info.IsSharedCpu
 		catalogue = append(catalogue, t)
 	}
-	if picked, err := provider.PickTypes(general, w.GetHardware()); err == nil {
+	if picked, err := driver.PickTypes(general, w.GetHardware()); err == nil {
 		return picked, nil
 	}
-	return provider.PickTypes(catalogue, w.GetHardware())
+	return driver.PickTypes(catalogue, w.GetHardware())
 }
 
 // typesWith returns the types of a zone with the custom ones among names, which are not listed.
@@ -178,9 +178,10 @@ func familyRank(name string, w *provisionrv1.Wish) int {
 func typeOf(name string, info *compute.MachineType, w *provisionrv1.Wish) driver.Type {
 	t := driver.Type{
 		MachineType: provider.MachineType{Name: name, CPUs: uint32(info.GuestCpus), MemoryMiB: uint32(info.MemoryMb)},
+		ID:          info.Name,
+		Rank:        []float64{driver.LastIf(!info.IsSharedCpu), price(info), float64(familyRank(name, w))},
 		Extra:       map[string]string{},
 	}
-	t.ID, t.Rank = info.Name, []float64{driver.LastIf(!info.IsSharedCpu), price(info), float64(familyRank(name, w))}
 	// A type without an architecture is probably amd64, but a pool that names it is believed.
 	t.Architecture = cmp.Or(goArch(info.Architecture), architectureOf(w))
 	doubtful := goArch(info.Architecture) == "" && t.Architecture != "amd64"

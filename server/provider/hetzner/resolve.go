@@ -266,7 +266,7 @@ func (p *Provider) offerTypes(
 		sites[t.Name] = sitesOf(t, zones)
 		catalogue = append(catalogue, machineType(t, sites[t.Name], max(int(h.GetDiskGib()), int(math.Ceil(float64(image.DiskSize))))))
 	}
-	picked, err := provider.PickTypes(catalogue, h)
+	picked, err := driver.PickTypes(catalogue, h)
 	if err != nil {
 		return invalid("%w", err)
 	}

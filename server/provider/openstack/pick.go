@@ -141,16 +141,16 @@ func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image
 func pickFlavors(all []flavors.Flavor, h *provisionrv1.Hardware, image *images.Image) ([]driver.Type, error) {
 	var catalogue []driver.Type
 	for _, f := range all {
-		t := driver.Type{RootGiB: f.Disk, NoSpot: true, MachineType: provider.MachineType{
+		t := driver.Type{ID: f.ID, RootGiB: f.Disk, NoSpot: true, MachineType: provider.MachineType{
 			Name: f.Name, CPUs: uint32(f.VCPUs), MemoryMiB: uint32(f.RAM), Architecture: provider.Architecture(h), Unfit: unfitFlavor(f, h, image),
 		}}
-		t.ID, t.Rank = f.ID, []float64{float64(f.VCPUs), float64(f.RAM), driver.LastIf(f.Disk == 0), float64(f.Disk)}
+		t.Rank = []float64{float64(f.VCPUs), float64(f.RAM), driver.LastIf(f.Disk == 0), float64(f.Disk)}
 		if needsVolume(h, f) {
 			t.Extra = map[string]string{extraRootGib: strconv.Itoa(max(int(cmp.Or(h.GetDiskGib(), defaultRoot)), image.MinDiskGigabytes))}
 		}
 		catalogue = append(catalogue, t)
 	}
-	picked, err := provider.PickTypes(catalogue, h)
+	picked, err := driver.PickTypes(catalogue, h)
 	if err != nil && len(h.GetTypes()) == 0 {
 		return nil, provider.Errorf(provider.Invalid, "%w; the largest are %s", err, largest(all))
 	}
