@@ -38,13 +38,10 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 		return nil
 	}
 	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
-		machines := []*provisionrv1.Machine{s.Machine(slot.GetHolder())}
-		if next := replacement.Successor(s, present, slot.GetIndex()); next != nil && machines[0] != nil {
-			machines = append(machines, next) // It may have the data by the time that the change arrives.
-		}
-		for _, m := range machines {
+		for _, change := range comingReplacements(s, present, pool, slot) {
 			blockWith := func(p *provisionrv1.Pool) *replacement.Block {
-				return replacement.Decide(s, replacement.Slot{Pool: p, Index: slot.GetIndex(), Old: m}).Block
+				change.Pool, change.Index = p, slot.GetIndex()
+				return replacement.Decide(s, change).Block
 			}
 			if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
 				return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
@@ -52,6 +49,22 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 		}
 	}
 	return nil
+}
+
+// comingReplacements returns the old and the new machine, if it exists, of each replacement that a pool's new spec may meet in a slot.
+func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replacement.Slot {
+	holder := s.Machine(slot.GetHolder())
+	all := []replacement.Slot{{Old: holder}}
+	if holder == nil {
+		return all
+	}
+	if next := replacement.Successor(s, present, slot.GetIndex()); next != nil {
+		all = append(all, replacement.Slot{Old: next}) // It may have the data by the time that the change arrives.
+	}
+	if heir := s.Machine(slot.GetHeir()); heir != nil && !replacement.Superseded(s, pool, heir) {
+		all = append(all, replacement.Slot{Old: holder, New: heir}) // A pool that falls back may name the providers of both.
+	}
+	return all
 }
 
 // refuseUnlisted is the rule below [state.LevelMounts].
