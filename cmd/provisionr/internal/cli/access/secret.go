@@ -56,6 +56,9 @@ with {{ secret "NAME" }}.`,
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "set secret %s\n", args[0])
+			if len(value) == 0 {
+				fmt.Fprintln(o.Streams.Err, "warning: the value is empty; if a program was to print it, that has failed")
+			}
 			if warn {
 				fmt.Fprintln(o.Streams.Err, "warning: the value ends in a newline, which is part of the secret; for a password or token, "+
 					"set it again with --trim-newline")
