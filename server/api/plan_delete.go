@@ -32,5 +32,6 @@ func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Sna
 			gone[d.Name] = true
 		}
 	}
+	hideUsers(ctx, resp.Changes)
 	return resp, nil
 }
