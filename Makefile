@@ -177,7 +177,7 @@ test-race: ## Run the concurrent packages under the race detector
 	$(call tests,race) -short -race -timeout 20m $(CONCURRENT)
 
 # Providers change settings of the host and compare them in the end: one at a time.
-PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer
+PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer ./agent/resource/backup
 PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
 
 .PHONY: test-machine
@@ -294,7 +294,7 @@ fuzz: ## Fuzz every parser of outside bytes for FUZZTIME each (default 30s)
 ##@ Measure
 
 .PHONY: bench
-bench: bench-agent bench-boot bench-raft bench-launch bench-fleet bench-rollout bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
+bench: bench-agent bench-boot bench-raft bench-launch bench-fleet bench-rollout bench-backup bench-hadoop bench-workflow bench-console bench-dns ## Run every benchmark
 
 .PHONY: bench-boot
 bench-boot: prerequisites build ## Time from apply to a ready and proven pool, beside a shell script (root)
@@ -328,6 +328,10 @@ bench-fleet: $(if $(SERVER),,build) ## Measure a server with SIZES (default "100
 .PHONY: bench-rollout
 bench-rollout: prerequisites build ## Measure how soon a change is everywhere, beside restarts by hand and the budget's minimum (root)
 	@tools/bench-rollout
+
+.PHONY: bench-backup
+bench-backup: test-prerequisites build ## Time a backup of 2 GB, beside restic by hand (root)
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e
 
 .PHONY: bench-hadoop
 bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)

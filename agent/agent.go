@@ -295,7 +295,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	for _, run := range []func(context.Context) error{
 		a.link.Run, a.runner.Run, a.proofs.run, a.tasks.Run, a.watch, a.watchDisks, a.handleSessions, a.serveNames,
-		a.listen(a.canary), a.listen(a.confirming), a.watchReclaim,
+		a.listen(a.canary), a.listen(a.confirming), a.watchReclaim, a.tendBackups,
 	} {
 		loops.Go(func() {
 			if err := run(loop); err != nil {

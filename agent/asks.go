@@ -77,6 +77,9 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if result == nil {
 			result, err = a.tasks.Do(ctx, kind.Task)
 		}
+		if a.backups() != nil {
+			a.reportFacts(false) // The task may have been a backup.
+		}
 		if err == nil {
 			answer.Kind = &agentv1.Answer_Task{Task: result}
 		}

@@ -24,6 +24,9 @@ func (a *Agent) reportFacts(force bool) {
 		}
 		f.Filesystems = parts.Filesystems(a.config.Host, listed)
 	}
+	if job := a.backups(); job != nil {
+		f.Backup = job.Report()
+	}
 	a.reporter.setFacts(f, force)
 }
 

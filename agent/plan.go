@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/prove/hadoop"
 	"github.com/provisionr/provisionr/agent/resource"
+	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/agent/resource/certificate"
 	"github.com/provisionr/provisionr/agent/resource/command"
 	"github.com/provisionr/provisionr/agent/resource/download"
@@ -45,10 +46,10 @@ import (
 func Kinds() []resource.Kind {
 	all := []resource.Kind{
 		hosts.Kind, resolver.Kind, proxy.Kind, ospolicy.Kind, timezone.Kind, module.Kind, sysctl.Kind, hugepages.Kind, filesystem.Kind,
-		swap.Kind, repo.Kind, pkg.Kind, locale.Kind, group.Kind, user.Kind, download.Kind, certificate.Kind, file.Kind, ntp.Kind,
-		network.Kind, sshd.Kind, firewall.Kind, vpn.Kind,
+		backup.SurveyKind, swap.Kind, repo.Kind, pkg.Kind, locale.Kind, group.Kind, user.Kind, download.Kind, certificate.Kind, file.Kind,
+		ntp.Kind, network.Kind, sshd.Kind, firewall.Kind, vpn.Kind,
 	}
-	all = append(all, timer.Kind)
+	all = append(all, timer.Kind, backup.Kind)
 	return append(all, command.Kind(all), service.Kind(all))
 }
 

@@ -42,6 +42,12 @@ type Interrupting interface {
 	Interrupts(ctx context.Context) (string, error)
 }
 
+// Lengthy is implemented by resources whose Apply may need more than the usual time.
+type Lengthy interface {
+	// Takes returns how much more.
+	Takes() time.Duration
+}
+
 // Reloading is implemented by resources whose change may reload a running service. That needs no turn, so only previews ask.
 type Reloading interface {
 	// Reloads describes it, such as "reload nginx.service: /etc/nginx/nginx.conf changes", or returns "".

@@ -301,7 +301,11 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	if guarded, ok := r.(Guarded); ok && w.confirm != nil {
 		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, guarded) }
 	}
-	if o.Err = guard(ctx, applyTimeout, apply); o.Err != nil {
+	limit := applyTimeout
+	if lengthy, ok := r.(Lengthy); ok {
+		limit += lengthy.Takes()
+	}
+	if o.Err = guard(ctx, limit, apply); o.Err != nil {
 		return
 	}
 	again, err := w.check(ctx, i, r)

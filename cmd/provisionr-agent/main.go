@@ -1,10 +1,11 @@
 // Command provisionr-agent keeps one machine in its desired state and proves the result.
 //
 // Started without arguments, as by systemd, it joins its cluster and converges until it gets SIGTERM. On a baking machine
-// it bakes instead: see package bake. Its log goes to standard error. Three commands are for people on the machine:
+// it bakes instead: see package bake. Its log goes to standard error. These commands are for people on the machine:
 //
 //	provisionr-agent status   prints the last run and the newest proofs
 //	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
+//	provisionr-agent backup   saves or restores the slot's data; the pool's timer and workflows run it
 //	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
 //	                          "undo boot" during an upgrade
 //
@@ -74,7 +75,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	repeat := flags.Int("repeat", 0, "with check: repeat it this many times and print the mean CPU time")
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	flags.Usage = func() {
-		fmt.Fprintln(stderr, "usage: provisionr-agent [flags] [status | check | undo [change | upgrade | boot]]")
+		fmt.Fprintln(stderr, "usage: provisionr-agent [flags] [status | check | backup VERB | undo [change | upgrade | boot]]")
 		flags.PrintDefaults()
 	}
 	if err := flags.Parse(args); err != nil {
@@ -116,6 +117,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 		if err == nil && !right {
 			return exitDiffer
+		}
+	case "backup":
+		ctx, stop := cancelOnSignal(ctx)
+		defer stop()
+		if err := agent.Backup(ctx, &h, stdout, flags.Arg(1), flags.Args()[min(2, flags.NArg()):]...); err != nil {
+			fmt.Fprintln(stderr, err) // A run shows this line as its reason.
+			return exitFailed
 		}
 	case "undo":
 		ctx, stop := cancelOnSignal(ctx)

@@ -63,6 +63,7 @@ var poolChoices = map[string][]string{
 	"osPolicy":             {"{unattendedUpgrades: security}", "{apparmor: disabled}"},
 	"transparentHugePages": {"never"},
 	"commands":             {"[{name: c, run: a, creates: /made}]", "[{name: c, run: b, test: t, oncePer: pool}]"},
+	"backups":              {"{paths: [/srv/a]}", "{dump: a, load: b, schedule: '@hourly'}"},
 	"timers":               {"[{name: t, schedule: '@daily', run: a}]", "[{name: t, schedule: '0 3 1 * 7', run: b}]"},
 	"checks":               {"[{name: up, tcp: 80}]"},
 	"aliases":              {"[www-SELF]", "[www-SELF, shop-SELF]"},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -282,11 +283,15 @@ func (r *review) items(was, is *machine) {
 		own = own || i.field == "firewall" && len(r.field(is, "ssh.port")) > 0 && r.lost(is.pool, "sshd moves")
 		// Each timer is compiled into two units.
 		own = own || i.field == "services" && strings.HasPrefix(name, "timer-") && len(r.field(is, "timers")) > 0
+		// Backups have a timer, and list the units that a restore stops.
+		ofBackups := strings.Contains(name, spec.BackupTimer)
+		own = own || ofBackups && len(r.field(is, "backups")) > 0
+		own = own || i.field == "backups" && len(r.field(is, "timers"))+len(r.field(is, "services")) > 0
 		// A pool's own time sources hide and reveal those of its network.
 		own = own || i.field == "ntpServers" && len(r.field(is, "ntp")) > 0
 		r.expect("differences", own || effects[i.field] != "" && r.elsewhere(is.pool, effects[i.field]), "%s changed without a word", what)
 		if !has && undone[i.field] != "" && !takes.MatchString(old) || takes.MatchString(now) && !takes.MatchString(old) {
-			r.expect("deletions", r.lost(is.pool, undone[i.field], name), "%s is not among the losses", what)
+			r.expect("deletions", r.lost(is.pool, undone[i.field], name) || ofBackups && r.lost(is.pool, "no longer backed up"), "%s is not among the losses", what)
 		}
 		for _, access := range opens.FindAllString(now, -1) {
 			if !strings.Contains(old, access) {

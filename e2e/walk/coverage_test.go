@@ -35,7 +35,7 @@ var exempt = map[string][]string{
 	"it needs a network; the walk's demand comes from a command": {"Demand.url", "Demand.field", "Demand.secret", "Demand.user"},
 	"the walk sets one, whose details only agents or the DNS server act on": {
 		"Repository", "Package", "Download", "File", "UserAccount", "Group", "Ssh", "KernelModule", "Swap", "Networking", "PoolVpn",
-		"OsPolicy", "Ntp", "Firewall", "Service", "Command", "Timer", "ServiceCertificate", "Check", "StaticRecord",
+		"OsPolicy", "Ntp", "Firewall", "Service", "Command", "Timer", "ServiceCertificate", "Check", "StaticRecord", "Backups",
 	},
 	"the model's disks have no devices or partitions": {"Filesystem.device", "Filesystem.partition"},
 }

@@ -74,7 +74,7 @@ var settings = []string{
 	"timezone: Europe/Berlin; locale: C.UTF-8; networking: {mtu: 1400}; osPolicy: {reboot: coordinated}",
 	"records: [{name: extra, addresses: [192.0.2.1]}]; endpoints: [{service: app, protocol: tcp, port: 80}]",
 	"checks: <[{name: up, tcp: 80}]|null>", "commands: [{name: init, run: 'true', creates: /var/done}]",
-	"timers: [{name: nightly, schedule: '0 3 * * *', run: 'true'}]; certificates: [{path: /etc/tls}]",
+	"timers: [{name: nightly, schedule: '0 3 * * *', run: 'true'}]; certificates: [{path: /etc/tls}]; backups: {paths: [/srv/notes]}",
 }
 
 func edit(s *provisionrv1.PoolSpec, e string) {

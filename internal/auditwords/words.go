@@ -31,6 +31,7 @@ var words = map[string]string{
 	"DeleteMachine":              "delete machine {machines}",
 	"GetConsole":                 "read the boot console of {machines}",
 	"GetUserData":                "read the user-data of {machines}",
+	"ListSnapshots":              "list the backups of {machines}",
 	"HoldMachine":                "hold {machines}",
 	"HoldMachine release=true":   "release {machines}",
 	"RebootMachine":              "reboot {machines}",

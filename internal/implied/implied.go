@@ -4,6 +4,7 @@
 package implied
 
 import (
+	"path"
 	"slices"
 	"strings"
 
@@ -37,6 +38,9 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 	}
 	if p.GetTimezone() != "" {
 		names = append(names, "tzdata")
+	}
+	if p.GetBackups() != nil && !slices.ContainsFunc(p.GetDownloads(), func(d *agentv1.Download) bool { return path.Base(d.Path) == "restic" }) {
+		names = append(names, "restic", "ca-certificates")
 	}
 	names = append(names, Locales(p.GetLocale(), distribution)...)
 	if m.GetSharedKernel() {

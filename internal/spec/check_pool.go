@@ -69,6 +69,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkServices(d, spec)
 	checkCommands(d, spec)
 	checkTimers(d, spec)
+	checkBackups(d, name, spec)
 	checkSystem(d, spec)
 	checkNetworking(d, spec)
 	checkRollout(d, spec.Rollout)

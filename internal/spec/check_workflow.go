@@ -99,10 +99,11 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 	f.one(path, "the step", map[string]bool{
 		"machines": s.GetMachines() != nil, "wait": s.GetWait() != nil, "approve": s.GetApprove() != nil, "tell": s.GetTell() != "", "call": s.GetCall() != nil,
 		"scale": s.GetScale() != nil, "apply": s.GetApply() != "", "workflow": s.GetWorkflow() != nil, "rundeck": s.GetRundeck() != nil,
+		"drill": s.GetDrill() != "",
 	})
 	for field, text := range map[string]string{
 		"if": s.GetIf(), "tell": s.GetTell(), "scale.pool": s.GetScale().GetPool(), "scale.size": s.GetScale().GetSize(),
-		"call.url": s.GetCall().GetUrl(), "call.body": s.GetCall().GetBody(), "approve.message": s.GetApprove().GetMessage(),
+		"call.url": s.GetCall().GetUrl(), "call.body": s.GetCall().GetBody(), "approve.message": s.GetApprove().GetMessage(), "drill": s.GetDrill(),
 	} {
 		f.text(join(path, field), text)
 	}

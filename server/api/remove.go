@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/replacement"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -31,6 +32,7 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 		fmt.Sprintf("machine %s is deleted, with %s", slot, replacement.Of(s.State.Read(), m, time.Now()).Loss()),
 		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
+	out.Losses = append(out.Losses, poolview.BackupAges(s.State.Read(), pool, time.Now(), slot)...)
 	if req.DryRun {
 		out.Message = fmt.Sprintf("pool %s would have size %d, without %s", name, size, slot)
 		return out, nil

@@ -2,10 +2,12 @@ package api
 
 import (
 	"context"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/why"
 )
 
@@ -36,6 +38,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	message := slot + " stays"
 	if !req.Cancel {
 		message = effect
+		for _, age := range poolview.BackupAges(s.State.Read(), s.State.Read().PoolOf(m), time.Now(), slot) {
+			message += "; " + age
+		}
 		if warning := findings.ReplaceWarning(m); warning != "" {
 			message += "; " + warning
 		}

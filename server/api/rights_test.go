@@ -30,7 +30,7 @@ var (
 	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession CreateSignInLink ListPools ListRollouts`)
 	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks
 		GetRollout PauseRollout ResumeRollout AbortRollout UndoRollout ListRevisions DiffRevisions
-		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine
+		ListMachines GetMachine ExplainMachine ListResources GetConsole DeleteMachine RebootMachine ReplaceMachine RemoveMachine HoldMachine ListSnapshots
 		GetMachineUsage Exec UpgradeAgents ListEvents WatchEvents Watch`)
 )
 
@@ -249,4 +249,12 @@ func TestPlanNamesLostAccess(t *testing.T) {
 	c := newTenants(t)
 	got := c.planned(applying(c.objectWith("User", "team", "role: viewer"))).Losses
 	sameLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`, "user team gains the role viewer")
+}
+
+func TestPlansShowUsersOnlyToAdmins(t *testing.T) {
+	c := newCluster(t)
+	c.userWith("ann", "role: admin")
+	if change := c.changes(c.objectWith("User", "ann", "role: viewer"))[0]; len(change.Fields)+len(change.Losses) > 0 {
+		t.Errorf("an operator sees %v", change)
+	}
 }

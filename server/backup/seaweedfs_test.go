@@ -4,42 +4,21 @@ package backup
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/provisionr/provisionr/e2e/support/porttest"
+	"github.com/provisionr/provisionr/e2e/support/seaweedtest"
 )
 
 // startSeaweedFS starts an S3 server that checks signatures, and returns a destination in an empty bucket.
 func startSeaweedFS(t *testing.T) string {
 	setCredentials(t) // The server takes its administrator from the same variables.
-	dir, port := t.TempDir(), porttest.Reserve(t)
-	cmd := exec.CommandContext(t.Context(), "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
-		"-master.volumeSizeLimitMB=16", "-volume.max=32", "-filer.localSocket=filer.sock",
-		"-s3", fmt.Sprint("-s3.port=", port), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
-	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
-		cmd.Args = append(cmd.Args, fmt.Sprintf("-%s=%d", flag, porttest.Reserve(t)))
-	}
-	log := must(os.Create(filepath.Join(dir, "log")))
-	defer log.Close()
-	cmd.Dir, cmd.Stderr = dir, log
-	if err := cmd.Start(); err != nil {
-		t.Fatalf("%v; install SeaweedFS 4.18, for example from conda-forge", err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() })
-	destination := fmt.Sprint("s3://backups/eu/prod?region=eu-west-1&endpoint=http://127.0.0.1:", port)
+	destination := "s3://backups/eu/prod?region=eu-west-1&endpoint=http://" + seaweedtest.Start(t)
 	b, _ := parseBucket(destination)
-	for deadline := time.Now().Add(2 * time.Minute); ; <-time.After(200 * time.Millisecond) {
-		if err := discard(b.call(t.Context(), "PUT", "", nil)); err == nil {
-			return destination
-		} else if time.Now().After(deadline) {
-			t.Fatalf("cannot create the bucket: %v\n%s", err, must(os.ReadFile(log.Name())))
-		}
+	if err := discard(b.call(t.Context(), "PUT", "", nil)); err != nil {
+		t.Fatalf("cannot create the bucket: %v", err)
 	}
+	return destination
 }
 
 func TestSeaweedFS(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"ago":         func(t time.Time) string { return relative(time.Since(t)) },
+		"backups":     func(s *provisionrv1.BackupStatus) string { return findings.Backups(s, time.Now()) },
 		"bytes":       findings.Bytes,
 		"headline":    func(slot string, f *provisionrv1.Failure) string { return text.Plain(findings.Headline(slot, f)) },
 		"stillServes": func() string { return findings.StillServes },

@@ -101,6 +101,9 @@ func (d *comparison) row(row any) {
 		}
 	case *provisionrv1.Slot:
 		d.copiers(row)
+		if row.GetBackup() != nil && row.GetHolder() != "" {
+			d.machine(row.GetHolder())
+		}
 		d.slots[slotKey{row.GetPool(), row.GetIndex()}] = row.GetMetadata().GetName()
 	case *provisionrv1.Pool, *provisionrv1.Revision:
 		d.pool(state.PoolOf(row))

@@ -53,6 +53,7 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 		c.Address = addrs[0].String()
 	}
 	c.Copy, c.Retries = v.copy(m), m.GetStatus().GetRetries()
+	v.addSlotData(c, m, pool.GetSpec().GetBackups())
 	c.MetadataService, c.Spot = v.metadataService(m, pool)
 	return c
 }

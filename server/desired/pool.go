@@ -89,7 +89,7 @@ func poolComponent(p *provisionrv1.Pool, in networks, poolsOf func(role string) 
 		addLimits(c, u)
 	}
 	addCommands(c, spec, watched)
-	if err := addTimers(c, spec); err != nil {
+	if err := cmp.Or(addTimers(c, spec.GetTimers()...), addBackups(c, p)); err != nil {
 		return nil, err
 	}
 	systemOf(c, spec)

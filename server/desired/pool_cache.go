@@ -64,13 +64,17 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
 	}
 	secrets := v.secretRefs(p, refers.secrets)
 	in := v.networks(p, key.cidr)
-	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel())
+	uid, creates := v.repositoryRole(p)
+	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates)
 	if !ok || known.context != context {
 		component, err := poolComponent(p, in, v.poolsOf)
 		if err != nil {
 			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
+		if b := component.Backups; b != nil {
+			b.Uid, b.Creates = uid, creates
+		}
 		if v.s.FeatureLevel() < state.LevelWatched {
 			watchAsBefore(component)
 		}

@@ -19,20 +19,21 @@ import (
 
 const defaultCommandTimeout = 10 * time.Minute
 
-func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched watchable) {
-	units := func(names []string) (units []string) {
-		for _, name := range names {
-			units = append(units, spec.UnitName(name))
-		}
-		return units
+func unitNames(services []string) (units []string) {
+	for _, name := range services {
+		units = append(units, spec.UnitName(name))
 	}
+	return units
+}
+
+func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched watchable) {
 	for _, v := range pool.GetCommands() {
 		runOn, also := watched.expand(v.RunOn, watched.contents)
 		c.Commands = append(c.Commands, &agentv1.Command{
 			Name: v.Name, Run: v.Run, Creates: v.Creates, Test: v.Test, Render: v.Render,
 			Reruns: len(v.RunOn) > 0, RunOn: runOn, AlsoRunOn: also,
 			User: v.User, Directory: v.Directory, Environment: v.Environment,
-			After: units(v.After), Before: units(v.Before), FirstOnly: v.OncePer == "pool",
+			After: unitNames(v.After), Before: unitNames(v.Before), FirstOnly: v.OncePer == "pool",
 			Timeout: durationpb.New(cmp.Or(v.Timeout.AsDuration(), defaultCommandTimeout)),
 		})
 	}
@@ -40,8 +41,8 @@ func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched 
 
 // addTimers adds each timer's two units as services. The job is listed as stopped, so that only its timer starts it. The script and
 // its variables stay out of the units, which everyone can read.
-func addTimers(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec) error {
-	for _, t := range pool.GetTimers() {
+func addTimers(c *agentv1.PoolComponent, timers ...*provisionrv1.Timer) error {
+	for _, t := range timers {
 		events, err := schedule.Calendar(t.Schedule)
 		if err != nil {
 			return err

@@ -19,6 +19,9 @@ func standBy(c *agentv1.PoolComponent) {
 	}
 	c.Commands = slices.DeleteFunc(c.Commands, func(v *agentv1.Command) bool { return len(v.After) > 0 || v.FirstOnly })
 	c.Checks, c.Profiles = nil, nil
+	if c.Backups != nil {
+		c.Backups.Standby = true
+	}
 }
 
 // partOfSystem reports whether a unit holds data, or is one that a machine's own proofs need.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -28,8 +29,27 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	}
 	if !proto.Equal(m.GetStatus().GetFacts(), facts) {
 		m.Status.Facts = facts
+		a.noteBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
 	}
 	a.joinVpn(a.Pool(m.GetSpec().GetPool()), m)
+}
+
+// noteBackup keeps a slot's last backup beyond the machine that made it. Either may be nil.
+func (a *applier) noteBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
+	was := slot.GetBackup()
+	newer := report.GetTime().AsTime().After(was.GetTime().AsTime()) && (report.GetSnapshot() != was.GetSnapshot() || was.GetTime() == nil)
+	if slot == nil || report == nil || was != nil && !newer && report.Repository == was.Repository {
+		return
+	}
+	slot = proto.CloneOf(slot)
+	slot.Backup = &provisionrv1.BackupReport{
+		Snapshot: cmp.Or(report.Snapshot, was.GetSnapshot()), Time: report.Time, Repository: report.Repository, Since: cmp.Or(was.GetSince(), a.now),
+	}
+	if report.GetTime().AsTime().After(a.now.AsTime()) {
+		slot.Backup.Time = a.now // A wrong clock must not keep the proof true.
+	}
+	slot.Metadata.Version = a.version
+	a.Put(slot)
 }
 
 // vpnKeyOwner names another owner of the key, or returns "". For a machine that is not in a VPN yet, joinVpn checks the peers.
@@ -51,7 +71,7 @@ func (a *applier) vpnKeyOwner(m *provisionrv1.Machine, key string) string {
 func cleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 	out := &provisionrv1.Facts{
 		OsRelease: clip(f.GetOsRelease(), maxFact), Kernel: clip(f.GetKernel(), maxFact), Architecture: clip(f.GetArchitecture(), maxName),
-		RebootRequired: clip(f.GetRebootRequired(), maxDetail), Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(),
+		RebootRequired: clip(f.GetRebootRequired(), maxDetail), Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Backup: f.GetBackup(),
 	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
 		if len(key) <= maxHostKey {

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -45,6 +46,8 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 		case known:
 		case w.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_DISK:
 			a.failureEvent("DiskLow", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+		case w.GetSubject() == poolview.BackupFailed:
+			a.failureEvent("DataBackupFailed", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
 		case strings.HasPrefix(w.GetSubject(), "certificate/"):
 			a.failureEvent("CertificateOverdue", m.GetSpec().GetSlot()+": "+w.GetCause(), true, m, w)
 		}

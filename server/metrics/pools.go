@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
@@ -28,6 +29,7 @@ func (m *Metrics) collectPools(out samples) {
 			collectProofs(out, snapshot, sheet)
 			collectFailures(out, sheet)
 			collectHolds(out, sheet)
+			collectBackups(out, sheet.Pool)
 		}
 	}
 	for _, r := range m.config.Rollouts(snapshot) {
@@ -160,4 +162,19 @@ func collectHolds(out samples, sheet findings.Sheet) {
 		}
 	}
 	out.add("pool_held_down_machines", "Machines that are held and not ready.", float64(down), "pool", pool)
+}
+
+func collectBackups(out samples, p *provisionrv1.Pool) {
+	status, pool := p.GetStatus().GetBackups(), p.GetMetadata().GetName()
+	if status == nil {
+		return
+	}
+	out.add("pool_backup_max_age_seconds", "The pool's backups.maxAge.", float64(spec.Backups(p.GetSpec()).MaxAge.GetSeconds()), "pool", pool)
+	out.add("pool_drill_failed", "Whether the last drill of a slot has failed.", oneIf(status.FailedDrill != ""), "pool", pool)
+	if at := status.Oldest; at != nil {
+		out.add("pool_backup_timestamp_seconds", "When the oldest of the slots' last backups began.", float64(at.Seconds), "pool", pool)
+	}
+	if at := status.Restored; at != nil {
+		out.add("pool_restored_timestamp_seconds", "When the last successful drill ended.", float64(at.Seconds), "pool", pool)
+	}
 }

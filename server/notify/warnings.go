@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/delivery"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -36,7 +38,7 @@ type Warner struct {
 	Members     func(context.Context) ([]*provisionrv1.MemberStatus, error)
 }
 
-// Run reports expiring credentials, unhealthy servers and failing targets until ctx ends. Only the leader may call it.
+// Run reports expiring credentials, unhealthy servers, overdue backups and failing targets until ctx ends. Only the leader may call it.
 func (w *Warner) Run(ctx context.Context) error {
 	tick := time.NewTicker(warningInterval)
 	defer tick.Stop()
@@ -50,7 +52,7 @@ func (w *Warner) Run(ctx context.Context) error {
 		if members, err := w.Members(ctx); err == nil {
 			warnings = append(warnings, memberWarnings(members, time.Now())...)
 		}
-		for _, found := range append(warnings, w.targetWarnings(time.Now())...) {
+		for _, found := range slices.Concat(warnings, overdueWarnings(w.Store.Read()), w.targetWarnings(time.Now())) {
 			w.Raise(ctx, found.reason, found.message)
 		}
 	}
@@ -86,6 +88,15 @@ func expiryWarnings(s *state.Snapshot, authorities []*provisionrv1.AuthorityStat
 		if a.GetPurpose() == "tls" && expiresSoon(a.GetUntil(), now) {
 			all = append(all, warning{"AuthorityExpiring", fmt.Sprintf(
 				"user certificates of authority %.16s stop working on %s; replace them with `provisionr user issue-cert`", a.GetId(), dateOf(a.GetUntil()))})
+		}
+	}
+	return all
+}
+
+func overdueWarnings(s *state.Snapshot) (all []warning) {
+	for p := range s.Pools() {
+		if name := p.GetMetadata().GetName(); spec.BackedUp(p.GetSpec()) && slices.ContainsFunc(slices.Collect(s.MachinesOf(name)), poolview.Overdue) {
+			all = append(all, warning{"DataBackupOverdue", "a backup of pool " + name + " is overdue; `provisionr verify " + name + "` shows why"})
 		}
 	}
 	return all

@@ -59,6 +59,7 @@ func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object
 		lost.safeguards(was.GetSpec(), is.GetSpec())
 		lost.software(was.GetSpec(), is.GetSpec())
 		lost.kernel(was.GetSpec(), is.GetSpec())
+		lost.backups(spec.Backups(was.GetSpec()), spec.Backups(is.GetSpec()))
 		lost = append(lost, spec.Removals(was.GetSpec(), is.GetSpec())...)
 	case before.GetZone() != nil:
 		lost.zone(snapshot, after, before.GetZone(), object.GetZone())

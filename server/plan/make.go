@@ -65,6 +65,9 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, c := range r.Changes {
+		r.describeBackups(c)
+	}
 	if r.Refused == nil && r.Ask != nil {
 		r.ask(ctx)
 	}

@@ -63,6 +63,9 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 	if m := s.Machine(machineID); len(all) > 0 && spec.Balanced(s.Pool(m.GetSpec().GetPool()).GetSpec()) {
 		all = append(all, balancerProof(s, m))
 	}
+	if proof := backupProof(s, s.Machine(machineID), absent); len(all) > 0 && proof != nil {
+		all = append(all, proof)
+	}
 	if !anyMissing {
 		return all
 	}

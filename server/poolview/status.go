@@ -36,6 +36,7 @@ func (v *Pool) status(c census) *provisionrv1.PoolStatus {
 	status := &provisionrv1.PoolStatus{
 		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
 		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p), Places: places(v.snapshot, p, uint32(c.machines)),
+		Backups: backupStatus(v.snapshot, p),
 	}
 	if p.GetMetadata().GetDeleted() != nil || p.GetFleet().GetExpired() {
 		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), cmp.Or(c.delay, c.unconfirmed))

@@ -765,6 +765,37 @@ paths:
       tags:
         - Machine
       x-role: viewer
+  /v1/machines/{name}/snapshots:
+    get:
+      description: ListSnapshots asks a machine for its pool's backups. The workflows backups-POOL-save, -restore and -drill act on them.
+      operationId: ListSnapshots
+      parameters:
+        - example: web-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - in: query
+          name: consistency
+          schema:
+            anyOf:
+              - $ref: '#/components/schemas/Consistency'
+              - type: integer
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/ListSnapshotsResponse'
+          description: Success.
+      tags:
+        - Machine
+      x-role: operator
   /v1/machines/{name}/usage:
     get:
       description: GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
@@ -4585,6 +4616,356 @@ components:
         - resourceGroup
         - region
       type: object
+    BackupReport:
+      description: BackupReport is what is known of a slot's backups.
+      properties:
+        error:
+          description: Why the latest attempt failed. Empty if it did not.
+          type: string
+        repository:
+          description: A hash that changes with the repository, and when that is lost.
+          type: string
+        since:
+          description: Since when the slot is to be backed up. Set only in a Slot.
+          format: date-time
+          type: string
+        snapshot:
+          description: The ID of the last snapshot. The next field is its time, unless it is in an earlier repository.
+          type: string
+        time:
+          format: date-time
+          type: string
+      required:
+        - snapshot
+        - error
+        - repository
+      type: object
+    BackupReportInput:
+      additionalProperties: false
+      description: BackupReport is what is known of a slot's backups.
+      properties:
+        error:
+          description: Why the latest attempt failed. Empty if it did not.
+          type:
+            - string
+            - "null"
+        repository:
+          description: A hash that changes with the repository, and when that is lost.
+          type:
+            - string
+            - "null"
+        since:
+          description: Since when the slot is to be backed up. Set only in a Slot.
+          format: date-time
+          type:
+            - string
+            - "null"
+        snapshot:
+          description: The ID of the last snapshot. The next field is its time, unless it is in an earlier repository.
+          type:
+            - string
+            - "null"
+        time:
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
+    BackupStatus:
+      description: BackupStatus sums up a pool's backups.
+      properties:
+        failedDrill:
+          description: The run of a drill that has failed, until one of the same slot succeeds.
+          type: string
+        oldest:
+          description: The time of the oldest of the other slots' last backups.
+          format: date-time
+          type: string
+        restored:
+          description: When the last successful drill ended. The next field is how long it took, from the launch of its machine.
+          format: date-time
+          type: string
+        slots:
+          description: The number of slots that are to be backed up, and of those that have no backup yet.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        took:
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        without:
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+      required:
+        - slots
+        - without
+        - failedDrill
+      type: object
+    BackupStatusInput:
+      additionalProperties: false
+      description: BackupStatus sums up a pool's backups.
+      properties:
+        failedDrill:
+          description: The run of a drill that has failed, until one of the same slot succeeds.
+          type:
+            - string
+            - "null"
+        oldest:
+          description: The time of the oldest of the other slots' last backups.
+          format: date-time
+          type:
+            - string
+            - "null"
+        restored:
+          description: When the last successful drill ended. The next field is how long it took, from the launch of its machine.
+          format: date-time
+          type:
+            - string
+            - "null"
+        slots:
+          description: The number of slots that are to be backed up, and of those that have no backup yet.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        took:
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        without:
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+      type: object
+    Backups:
+      description: 'Backups says what restic saves of a pool''s data, where and when. Its scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
+      properties:
+        after:
+          description: A script that follows each backup, whatever has failed. It must be safe to repeat.
+          type: string
+        appendOnly:
+          description: The pool may only add to the repository, so it forgets and prunes nothing.
+          type: boolean
+        before:
+          description: A script that precedes each backup. If it fails, none is made.
+          type: string
+        drill:
+          $ref: '#/components/schemas/Drill'
+          description: How restores are tried.
+        dump:
+          description: A script whose standard output is saved. Requires load.
+          type: string
+        environment:
+          additionalProperties:
+            type: string
+          description: Variables for restic and the scripts, such as AWS_ACCESS_KEY_ID. The values are templates.
+          type: object
+        exclude:
+          description: Patterns of files to leave out, as for restic backup --exclude.
+          items:
+            type: string
+          type: array
+        keep:
+          $ref: '#/components/schemas/Retention'
+          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.'
+        load:
+          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
+          type: string
+        maxAge:
+          description: 'The age of a slot''s last backup at which the proof backup fails. Default: 30h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        oncePer:
+          description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
+          type: string
+        paths:
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
+          items:
+            type: string
+          type: array
+        repository:
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine.'
+          type: string
+        schedule:
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *.'
+          type: string
+        secret:
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: the password provisionr.'
+          type: string
+        startFrom:
+          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.'
+          type: string
+        stop:
+          description: Services of the pool to stop during a backup. Each machine then waits for its turn.
+          items:
+            type: string
+          type: array
+        timeout:
+          description: 'The time limit of a backup, and of each step of a restore or drill. Default: 6h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        user:
+          description: 'The account that runs the scripts. Default: root.'
+          type: string
+      required:
+        - paths
+        - exclude
+        - dump
+        - load
+        - before
+        - after
+        - stop
+        - user
+        - repository
+        - secret
+        - environment
+        - appendOnly
+        - schedule
+        - oncePer
+        - startFrom
+      type: object
+    BackupsInput:
+      additionalProperties: false
+      description: 'Backups says what restic saves of a pool''s data, where and when. Its scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
+      properties:
+        after:
+          description: A script that follows each backup, whatever has failed. It must be safe to repeat.
+          maxLength: 65536
+          type:
+            - string
+            - "null"
+        appendOnly:
+          description: The pool may only add to the repository, so it forgets and prunes nothing.
+          type:
+            - boolean
+            - "null"
+        before:
+          description: A script that precedes each backup. If it fails, none is made.
+          maxLength: 65536
+          type:
+            - string
+            - "null"
+        drill:
+          anyOf:
+            - $ref: '#/components/schemas/DrillInput'
+            - type: "null"
+          description: How restores are tried.
+        dump:
+          description: A script whose standard output is saved. Requires load.
+          maxLength: 65536
+          type:
+            - string
+            - "null"
+        environment:
+          additionalProperties:
+            maxLength: 16384
+            type: string
+          description: Variables for restic and the scripts, such as AWS_ACCESS_KEY_ID. The values are templates.
+          maxProperties: 64
+          type:
+            - object
+            - "null"
+        exclude:
+          description: Patterns of files to leave out, as for restic backup --exclude.
+          items:
+            maxLength: 1024
+            minLength: 1
+            type: string
+          maxItems: 64
+          type:
+            - array
+            - "null"
+        keep:
+          anyOf:
+            - $ref: '#/components/schemas/RetentionInput'
+            - type: "null"
+          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.'
+        load:
+          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
+          maxLength: 65536
+          type:
+            - string
+            - "null"
+        maxAge:
+          description: 'The age of a slot''s last backup at which the proof backup fails. Default: 30h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        oncePer:
+          anyOf:
+            - enum:
+                - ""
+                - pool
+                - machine
+              type: string
+            - type: "null"
+          description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
+        paths:
+          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
+          items:
+            maxLength: 1024
+            type: string
+          maxItems: 16
+          type:
+            - array
+            - "null"
+          uniqueItems: true
+        repository:
+          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: /var/backups/provisionr, which only a local provider keeps outside the machine.'
+          maxLength: 2048
+          type:
+            - string
+            - "null"
+        schedule:
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *.'
+          maxLength: 255
+          type:
+            - string
+            - "null"
+        secret:
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: the password provisionr.'
+          maxLength: 63
+          type:
+            - string
+            - "null"
+        startFrom:
+          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.'
+          maxLength: 63
+          type:
+            - string
+            - "null"
+        stop:
+          description: Services of the pool to stop during a backup. Each machine then waits for its turn.
+          items:
+            type: string
+          maxItems: 16
+          type:
+            - array
+            - "null"
+          uniqueItems: true
+        timeout:
+          description: 'The time limit of a backup, and of each step of a restore or drill. Default: 6h.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        user:
+          description: 'The account that runs the scripts. Default: root.'
+          pattern: ^([A-Za-z_][A-Za-z0-9_.-]{0,31})?$
+          type:
+            - string
+            - "null"
+      type: object
     BakedImage:
       description: BakedImage is a base image with a pool's packages and downloads installed.
       properties:
@@ -6184,6 +6565,47 @@ components:
         - path
         - urls
       type: object
+    Drill:
+      description: Drill is a restore onto a temporary machine.
+      properties:
+        check:
+          description: 'A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. Default: the restore must succeed, and the services must start.'
+          type: string
+        of:
+          description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
+          type: string
+        schedule:
+          description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
+          type: string
+      required:
+        - check
+        - schedule
+        - of
+      type: object
+    DrillInput:
+      additionalProperties: false
+      description: Drill is a restore onto a temporary machine.
+      properties:
+        check:
+          description: 'A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. Default: the restore must succeed, and the services must start.'
+          maxLength: 65536
+          type:
+            - string
+            - "null"
+        of:
+          description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
+          maxLength: 63
+          pattern: ^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$
+          type:
+            - string
+            - "null"
+        schedule:
+          description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
+          maxLength: 255
+          type:
+            - string
+            - "null"
+      type: object
     EarlierSecretUse:
       description: EarlierSecretUse says that a pool uses an earlier value of a secret.
       properties:
@@ -6566,6 +6988,9 @@ components:
       properties:
         architecture:
           type: string
+        backup:
+          $ref: '#/components/schemas/BackupReport'
+          description: Set if the machine is to be backed up.
         cpus:
           description: The number of CPUs visible to the machine.
           format: int64
@@ -6618,6 +7043,11 @@ components:
           type:
             - string
             - "null"
+        backup:
+          anyOf:
+            - $ref: '#/components/schemas/BackupReportInput'
+            - type: "null"
+          description: Set if the machine is to be backed up.
         cpus:
           description: The number of CPUs visible to the machine.
           format: int64
@@ -8661,6 +9091,20 @@ components:
           $ref: '#/components/schemas/Version'
       required:
         - secrets
+      type: object
+    ListSnapshotsResponse:
+      properties:
+        latest:
+          description: The ID that a restore of this machine takes by default. Empty if there is none.
+          type: string
+        snapshots:
+          description: Oldest first.
+          items:
+            $ref: '#/components/schemas/Snapshot'
+          type: array
+      required:
+        - snapshots
+        - latest
       type: object
     ListTokensResponse:
       properties:
@@ -11469,7 +11913,7 @@ components:
             type: string
           type: array
         kind:
-          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
+          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck, drill and step.
           type: string
         machines:
           description: The machines that this text is for. Empty if it is the same for all.
@@ -11501,7 +11945,7 @@ components:
             - array
             - "null"
         kind:
-          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
+          description: One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck, drill and step.
           type:
             - string
             - "null"
@@ -11784,6 +12228,9 @@ components:
           items:
             type: string
           type: array
+        backups:
+          $ref: '#/components/schemas/Backups'
+          description: Backups of the machines' data.
         bake:
           description: 'Install the packages and downloads once, into an image that later machines boot from. Changing it replaces and restarts nothing. Default: the provider''s bake.'
           type: boolean
@@ -12056,6 +12503,11 @@ components:
           type:
             - array
             - "null"
+        backups:
+          anyOf:
+            - $ref: '#/components/schemas/BackupsInput'
+            - type: "null"
+          description: Backups of the machines' data.
         bake:
           description: 'Install the packages and downloads once, into an image that later machines boot from. Changing it replaces and restarts nothing. Default: the provider''s bake.'
           type:
@@ -12451,6 +12903,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        backups:
+          $ref: '#/components/schemas/BackupStatus'
+          description: Set if the pool has backups.
         baking:
           description: The state of the pool's baked image at each provider where it bakes, one sentence each. Set only when a single pool is requested.
           items:
@@ -12526,6 +12981,11 @@ components:
           type:
             - integer
             - "null"
+        backups:
+          anyOf:
+            - $ref: '#/components/schemas/BackupStatusInput'
+            - type: "null"
+          description: Set if the pool has backups.
         baking:
           description: The state of the pool's baked image at each provider where it bakes, one sentence each. Set only when a single pool is requested.
           items:
@@ -13667,6 +14127,106 @@ components:
         requestId:
           type:
             - string
+            - "null"
+      type: object
+    Retention:
+      description: Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a snapshot do not count, so nothing ages out while backups fail.
+      properties:
+        daily:
+          description: The number of days.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        hourly:
+          description: The number of hours.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        last:
+          description: The number of latest snapshots.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        monthly:
+          description: The number of months.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        weekly:
+          description: The number of weeks.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        yearly:
+          description: The number of years.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+      required:
+        - last
+        - hourly
+        - daily
+        - weekly
+        - monthly
+        - yearly
+      type: object
+    RetentionInput:
+      additionalProperties: false
+      description: Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a snapshot do not count, so nothing ages out while backups fail.
+      properties:
+        daily:
+          description: The number of days.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        hourly:
+          description: The number of hours.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        last:
+          description: The number of latest snapshots.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        monthly:
+          description: The number of months.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        weekly:
+          description: The number of weeks.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
+            - "null"
+        yearly:
+          description: The number of years.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
             - "null"
       type: object
     Revision:
@@ -15703,6 +16263,9 @@ components:
     Slot:
       description: Slot is a stable machine name, POOL-INDEX, that passes from a machine to its replacement.
       properties:
+        backup:
+          $ref: '#/components/schemas/BackupReport'
+          description: Its last backup, by any of its machines.
         disksWith:
           $ref: '#/components/schemas/MachineSpec'
           description: The last machine that served with kept disks, from when it is gone until the next one is ready. If the pool has left that machine's provider, the next one is made like it all the same, so that the data can be copied from there.
@@ -15767,6 +16330,11 @@ components:
       additionalProperties: false
       description: Slot is a stable machine name, POOL-INDEX, that passes from a machine to its replacement.
       properties:
+        backup:
+          anyOf:
+            - $ref: '#/components/schemas/BackupReportInput'
+            - type: "null"
+          description: Its last backup, by any of its machines.
         disksWith:
           anyOf:
             - $ref: '#/components/schemas/MachineSpecInput'
@@ -15813,6 +16381,26 @@ components:
           type:
             - boolean
             - "null"
+      type: object
+    Snapshot:
+      description: Snapshot is one backup in a repository.
+      properties:
+        id:
+          description: The ID that restic shows.
+          type: string
+        inherited:
+          description: True if a pool of the same name has made it that was deleted or is in another cluster, or the pool of startFrom. It never ages out.
+          type: boolean
+        slot:
+          type: string
+        time:
+          description: When the backup began.
+          format: date-time
+          type: string
+      required:
+        - id
+        - slot
+        - inherited
       type: object
     Spot:
       description: Spot requests capacity that the provider can reclaim.
@@ -18518,7 +19106,7 @@ components:
             - "null"
       type: object
     WorkflowStep:
-      description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
+      description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
           description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
@@ -18529,6 +19117,9 @@ components:
         call:
           $ref: '#/components/schemas/HttpCall'
           description: Sends an HTTP request.
+        drill:
+          description: Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output has the keys machine and slot. The machine is deleted when the run ends.
+          type: string
         if:
           description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
           type: string
@@ -18564,12 +19155,13 @@ components:
         - name
         - tell
         - apply
+        - drill
         - if
         - onFailure
       type: object
     WorkflowStepInput:
       additionalProperties: false
-      description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
+      description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
           description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool.
@@ -18587,6 +19179,12 @@ components:
             - $ref: '#/components/schemas/HttpCallInput'
             - type: "null"
           description: Sends an HTTP request.
+        drill:
+          description: Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output has the keys machine and slot. The machine is deleted when the run ends.
+          maxLength: 255
+          type:
+            - string
+            - "null"
         if:
           description: A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that spells neither false nor true counts as true, with a warning.
           maxLength: 1024

@@ -351,6 +351,14 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()),
 	}
+	if b := f.GetBackup(); b != nil {
+		facts.Backup = &provisionrv1.BackupReport{
+			Snapshot: text.Head(b.Snapshot, maxFact), Repository: text.Head(b.Repository, maxFact), Error: text.Head(b.Error, maxText),
+		}
+		if b.Time.IsValid() {
+			facts.Backup.Time = b.Time
+		}
+	}
 	for _, key := range f.GetSshHostKeys()[:min(len(f.GetSshHostKeys()), maxHostKeys)] {
 		// A truncated key is useless.
 		if len(key) <= maxKey {

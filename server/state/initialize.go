@@ -24,8 +24,12 @@ func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string,
 	record := pool.Initializations[i]
 	switch other := s.Machine(record.GetMachine()); {
 	case record.GetCompleted() != nil && epoch <= record.GetEpoch():
-		return errs.New(errs.Conflict, "%s was already initialized on %s at %s: restore its data, or set initialize.epoch to %d to start empty",
-			service, record.GetMachine(), record.GetCompleted().AsTime().Format(time.RFC3339), record.GetEpoch()+1)
+		restore := "restore its data"
+		if pool.GetSpec().GetBackups() != nil {
+			restore = "run `provisionr backup restore " + m.GetSpec().GetSlot() + "`"
+		}
+		return errs.New(errs.Conflict, "%s was already initialized on %s at %s: %s, or set initialize.epoch to %d to start empty",
+			service, record.GetMachine(), record.GetCompleted().AsTime().Format(time.RFC3339), restore, record.GetEpoch()+1)
 	case record.GetCompleted() == nil && record.GetMachine() != m.GetMetadata().GetName() &&
 		other != nil && other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
 		return errs.New(errs.Conflict, "machine %s is initializing %s", record.GetMachine(), service)

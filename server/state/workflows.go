@@ -179,9 +179,16 @@ func Triggers(t *provisionrv1.WorkflowTrigger, reason, pool string) bool {
 	return t.GetEvent() == reason || t.GetEvent() == "PoolReady" && reason == "RolloutDone"
 }
 
+// IsDrill reports whether a pool has the temporary machine of a drill, which triggers no workflow.
+func (s *Snapshot) IsDrill(pool string) bool {
+	return s.Pool(pool).GetSpec().GetBackups().GetDrill().GetOf() != ""
+}
+
 // BeforeLeaving returns the workflows that run before a machine of the pool is terminated.
-func (s *Snapshot) BeforeLeaving(pool string) []string {
-	var names []string
+func (s *Snapshot) BeforeLeaving(pool string) (names []string) {
+	if s.IsDrill(pool) {
+		return nil
+	}
 	for w := range s.Workflows() {
 		if slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return Triggers(t, Draining, pool) }) {
 			names = append(names, w.GetMetadata().GetName())

@@ -50,6 +50,8 @@ func (p *planner) describe(index uint32) string {
 		what = "applies a manifest"
 	case s.GetWorkflow() != nil:
 		what = "runs workflow " + s.GetWorkflow().GetName()
+	case s.GetDrill() != "":
+		what = "launches a temporary machine for " + p.preview(s.GetDrill())
 	case s.GetRundeck() != nil:
 		what = "runs job " + s.GetRundeck().GetJob() + " at " + s.GetRundeck().GetUrl()
 	}

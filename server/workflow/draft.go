@@ -243,6 +243,8 @@ func (s *stepDraft) plannedAction(a action) *provisionrv1.PlannedAction {
 		return &provisionrv1.PlannedAction{Kind: "apply", Text: string(a)}
 	case childRun:
 		return &provisionrv1.PlannedAction{Kind: "workflow", Text: a.workflow, Environment: pairs(a.parameters, "=")}
+	case drillMachine:
+		return &provisionrv1.PlannedAction{Kind: "drill", Text: "a temporary machine for " + string(a)}
 	case rundeckJob:
 		return &provisionrv1.PlannedAction{
 			Kind: "rundeck", Text: "job " + a.job + " at " + a.url, Environment: pairs(a.options, "="), Settings: "token " + secretName(a.secret),

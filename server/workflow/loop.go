@@ -86,6 +86,8 @@ type term struct {
 	// scanned is, by workflow, the log index up to which no event is left for its triggers.
 	scanned  map[string]uint64
 	statuses poolview.Statuses
+	// tended is closed once pools or workflows have changed since their workflows for backups were in place. It is nil until then.
+	tended <-chan struct{}
 
 	mu       sync.Mutex
 	outcomes map[string]outcome
@@ -101,7 +103,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TablePools, state.TableEvents)
 		machines := t.Store.Watch(state.TableMachines, state.TableSlots)
 		var timeout <-chan time.Time
-		if wake := times.Earliest(t.advanceRuns(ctx), t.fireTriggers(ctx)); !wake.IsZero() {
+		if wake := times.Earliest(t.tendBackups(ctx), times.Earliest(t.advanceRuns(ctx), t.fireTriggers(ctx))); !wake.IsZero() {
 			timeout = time.After(time.Until(wake))
 		}
 		if !hasActiveRuns(t.Store.Read()) {

@@ -116,6 +116,8 @@ func (p *planner) stepAction() (action, error) {
 		a = applyManifest(r.manifest(spec.GetApply()))
 	case spec.GetWorkflow() != nil:
 		a = childRun{workflow: spec.GetWorkflow().GetName(), parameters: r.values(spec.GetWorkflow().GetParameters())}
+	case spec.GetDrill() != "":
+		a = drillMachine(r.text(spec.GetDrill()))
 	case spec.GetRundeck() != nil:
 		r = p.revealing(nil)
 		j := spec.GetRundeck()

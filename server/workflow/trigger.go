@@ -131,7 +131,7 @@ func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (fi
 		}
 		index = v.GetIndex()
 		i := slices.IndexFunc(triggers, func(t *provisionrv1.WorkflowTrigger) bool { return state.Triggers(t, e.GetReason(), e.GetPool()) })
-		if i < 0 || causedBy(s, e, w) {
+		if i < 0 || causedBy(s, e, w) || s.IsDrill(e.GetPool()) {
 			continue
 		}
 		key := fmt.Sprintf("event-%d-%d-%d", v.GetIncarnation(), v.GetIndex(), v.GetSub())

@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -23,6 +25,8 @@ const (
 	// bootstrapPath lists the servers' initial endpoints, and identityPath those from the latest session.
 	bootstrapPath = "/etc/provisionr/bootstrap.json"
 	identityPath  = conffile.StateDir + "/identity/state.json"
+	// isolatedPath exists after [Isolate].
+	isolatedPath = conffile.StateDir + "/isolated"
 
 	ntpPort = 123
 	dnsPort = 53
@@ -57,15 +61,16 @@ type exits struct {
 	servers []string
 	// leftPort is the port that sshd has yet to leave, or 0.
 	leftPort uint32
+	isolated bool
 }
 
 func (e exits) equal(o exits) bool {
-	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) && e.leftPort == o.leftPort
+	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) && e.leftPort == o.leftPort && e.isolated == o.isolated
 }
 
 // readExits reads the destinations from the agent's files.
 func readExits(h *host.Host) (exits, error) {
-	var e exits
+	e := exits{isolated: conffile.Exists(h, isolatedPath)}
 	upstreams, err := conffile.ReadOptional(h, conffile.UpstreamsPath, maxRecord)
 	if err != nil {
 		return e, err
@@ -97,6 +102,9 @@ func (w *writer) output(e exits) error {
 		return err
 	}
 	for i, r := range w.state.Pool.Firewall.Egress {
+		if e.isolated {
+			break
+		}
 		if err := w.rule(outbound, fmt.Sprintf("egress%d", i), r); err != nil {
 			return errs.New(errs.Invalid, "cannot make egress rule %q: %w", r.Name, err)
 		}
@@ -135,7 +143,7 @@ func (w *writer) management(e exits) error {
 		rules = append(rules, endpointRule("metadata", endpoint, "tcp"))
 	}
 	for i, r := range append(rules, copyRule(w.state)) {
-		if r == nil || slices.Contains(r.Pools, "") {
+		if r == nil || slices.Contains(r.Pools, "") || e.isolated && (r.Name == "proxy" || r.Name == "metadata") {
 			continue
 		}
 		if err := w.rule(outbound, fmt.Sprintf("needed%d", i), r); err != nil {
@@ -174,4 +182,12 @@ func endpointRule(name, endpoint, protocol string) *agentv1.FirewallRule {
 		r.Cidrs = []string{a.WithZone("").Unmap().String()}
 	}
 	return r
+}
+
+// Isolate makes a machine with egress rules refuse, for good, all new connections but those to the servers, for names and for the time.
+func Isolate(ctx context.Context, s *desired.State, h *host.Host) error {
+	if err := conffile.Apply(h, &conffile.File{Path: isolatedPath}); err != nil {
+		return err
+	}
+	return (&firewall{host: h, state: s, enabled: true, kernel: readKernelTable}).Apply(ctx)
 }

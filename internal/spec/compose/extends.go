@@ -10,7 +10,7 @@ import (
 )
 
 // notInherited are the fields of a pool's spec that spec.extends leaves out.
-var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", "endpoints", "roles"}
+var notInherited = []string{"size", "minSize", "scaling", "aliases", "records", "endpoints", "roles", "backups"}
 
 // TakesNames reports whether an entry of a list in a pool's spec may be only a name, as in packages: [nginx].
 func TakesNames(field string) bool {

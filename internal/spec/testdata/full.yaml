@@ -406,3 +406,21 @@ spec:
   bake: true
   rebakeAfter: 72h
   rollout: {moveData: drain}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: copied}
+spec:
+  os: {distribution: debian, release: "12"}
+  services: [app]
+  backups:
+    {paths: [/srv/app], exclude: ["*.tmp"], stop: [app], before: a, after: b, user: app, repository: "s3:host/bucket", secret: s,
+     environment: {A: b}, schedule: "@weekly", maxAge: 200h, timeout: 1h, oncePer: pool, startFrom: self,
+     keep: {last: 1, hourly: 2, daily: 3, weekly: 4, monthly: 5, yearly: 6}, drill: {check: c, schedule: "@monthly"}}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: dumped-drill}
+spec:
+  os: {distribution: debian, release: "12"}
+  backups: {dump: a, load: b, appendOnly: true, drill: {of: dumped-1}}

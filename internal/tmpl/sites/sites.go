@@ -14,7 +14,7 @@ import (
 type Site struct {
 	// Path is the field as a manifest spells it, such as spec.files[0].template.
 	Path string
-	// Kind is file, service, command or timer, and Name that entry's path or name.
+	// Kind is file, service, command, timer or backups, and Name that entry's path or name.
 	Kind, Name string
 	Text       string
 	// Rendered is true for a template. Any other text reaches the machine as it is.
@@ -74,12 +74,18 @@ func Of(spec *provisionrv1.PoolSpec) (all []Site) {
 		add("run", t.GetRun())
 		addEnvironment(t.GetEnvironment())
 	}
+	entry = Site{Path: "spec.backups.", Kind: "backups", Name: "repository", Rendered: true}
+	add("repository", spec.GetBackups().GetRepository())
+	addEnvironment(spec.GetBackups().GetEnvironment())
 	return all
 }
 
-// Secrets returns the names of the secrets that a pool's files and templates refer to, sorted.
+// Secrets returns the names of the secrets that a pool's files, backups and templates refer to, sorted.
 func Secrets(spec *provisionrv1.PoolSpec) []string {
 	var names []string
+	if name := spec.GetBackups().GetSecret(); name != "" {
+		names = append(names, name)
+	}
 	for _, f := range spec.GetFiles() {
 		if f.GetSecret() != "" {
 			names = append(names, f.GetSecret())

@@ -320,7 +320,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99, 0}
 }
 
 type ConfirmRequest struct {
@@ -4500,6 +4500,12 @@ type MachineComponent struct {
 	GrownDisks []uint32 `protobuf:"varint,70,rep,packed,name=grown_disks,json=grownDisks,proto3" json:"grown_disks,omitempty"`
 	// Rises when files that a service has rejected are to be tried again.
 	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
+	// If the pool starts from backups and the machine has never served: whether it has a baked image, whose files are no data of its slot,
+	// and whether the slot has had a backup.
+	Baked     bool `protobuf:"varint,72,opt,name=baked,proto3" json:"baked,omitempty"`
+	HadBackup bool `protobuf:"varint,73,opt,name=had_backup,json=hadBackup,proto3" json:"had_backup,omitempty"`
+	// True if the pool has backups and another machine has the slot's name.
+	BesideSlot bool `protobuf:"varint,74,opt,name=beside_slot,json=besideSlot,proto3" json:"beside_slot,omitempty"`
 	// Set while the machine's kept disks are copied to or from another machine of its slot.
 	Copy          *Copy `protobuf:"bytes,50,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4737,6 +4743,27 @@ func (x *MachineComponent) GetRetries() uint32 {
 		return x.Retries
 	}
 	return 0
+}
+
+func (x *MachineComponent) GetBaked() bool {
+	if x != nil {
+		return x.Baked
+	}
+	return false
+}
+
+func (x *MachineComponent) GetHadBackup() bool {
+	if x != nil {
+		return x.HadBackup
+	}
+	return false
+}
+
+func (x *MachineComponent) GetBesideSlot() bool {
+	if x != nil {
+		return x.BesideSlot
+	}
+	return false
 }
 
 func (x *MachineComponent) GetCopy() *Copy {
@@ -5439,6 +5466,7 @@ type PoolComponent struct {
 	Certificates []*Certificate `protobuf:"bytes,31,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// The variables that are lists or maps, each as JSON.
 	StructuredVariables map[string]string `protobuf:"bytes,32,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Backups             *Backups          `protobuf:"bytes,33,opt,name=backups,proto3" json:"backups,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -5697,6 +5725,311 @@ func (x *PoolComponent) GetStructuredVariables() map[string]string {
 	return nil
 }
 
+func (x *PoolComponent) GetBackups() *Backups {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+// Backups is provisionr.v1.Backups with its defaults.
+type Backups struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Paths   []string               `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
+	Exclude []string               `protobuf:"bytes,2,rep,name=exclude,proto3" json:"exclude,omitempty"`
+	Dump    string                 `protobuf:"bytes,3,opt,name=dump,proto3" json:"dump,omitempty"`
+	Load    string                 `protobuf:"bytes,4,opt,name=load,proto3" json:"load,omitempty"`
+	Before  string                 `protobuf:"bytes,5,opt,name=before,proto3" json:"before,omitempty"`
+	After   string                 `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	// The units that a backup stops. The next field has those that a restore stops.
+	Stop        []string          `protobuf:"bytes,7,rep,name=stop,proto3" json:"stop,omitempty"`
+	Services    []string          `protobuf:"bytes,8,rep,name=services,proto3" json:"services,omitempty"`
+	User        string            `protobuf:"bytes,9,opt,name=user,proto3" json:"user,omitempty"`
+	Repository  string            `protobuf:"bytes,10,opt,name=repository,proto3" json:"repository,omitempty"`
+	Secret      string            `protobuf:"bytes,11,opt,name=secret,proto3" json:"secret,omitempty"`
+	Environment map[string]string `protobuf:"bytes,12,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Counts by the name of restic's option, such as daily. Empty if the repository may only be appended to.
+	Keep    map[string]uint32    `protobuf:"bytes,13,rep,name=keep,proto3" json:"keep,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	MaxAge  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,15,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// The time over which the machines of a large pool begin.
+	Spread    *durationpb.Duration `protobuf:"bytes,16,opt,name=spread,proto3" json:"spread,omitempty"`
+	FirstOnly bool                 `protobuf:"varint,17,opt,name=first_only,json=firstOnly,proto3" json:"first_only,omitempty"`
+	// The name of a pool.
+	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
+	Check     string `protobuf:"bytes,19,opt,name=check,proto3" json:"check,omitempty"`
+	// The slot that a drill's machine stands in for.
+	DrillOf string `protobuf:"bytes,20,opt,name=drill_of,json=drillOf,proto3" json:"drill_of,omitempty"`
+	// The UID of the pool, or of that slot's.
+	Uid string `protobuf:"bytes,21,opt,name=uid,proto3" json:"uid,omitempty"`
+	// True if no older pool has the same repository, so that this one creates it.
+	Creates bool `protobuf:"varint,22,opt,name=creates,proto3" json:"creates,omitempty"`
+	// True if the machine has not its slot's data, or must not change it.
+	Standby       bool `protobuf:"varint,23,opt,name=standby,proto3" json:"standby,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backups) Reset() {
+	*x = Backups{}
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backups) ProtoMessage() {}
+
+func (x *Backups) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backups.ProtoReflect.Descriptor instead.
+func (*Backups) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *Backups) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+func (x *Backups) GetExclude() []string {
+	if x != nil {
+		return x.Exclude
+	}
+	return nil
+}
+
+func (x *Backups) GetDump() string {
+	if x != nil {
+		return x.Dump
+	}
+	return ""
+}
+
+func (x *Backups) GetLoad() string {
+	if x != nil {
+		return x.Load
+	}
+	return ""
+}
+
+func (x *Backups) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *Backups) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *Backups) GetStop() []string {
+	if x != nil {
+		return x.Stop
+	}
+	return nil
+}
+
+func (x *Backups) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *Backups) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Backups) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *Backups) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *Backups) GetEnvironment() map[string]string {
+	if x != nil {
+		return x.Environment
+	}
+	return nil
+}
+
+func (x *Backups) GetKeep() map[string]uint32 {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
+func (x *Backups) GetMaxAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxAge
+	}
+	return nil
+}
+
+func (x *Backups) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+func (x *Backups) GetSpread() *durationpb.Duration {
+	if x != nil {
+		return x.Spread
+	}
+	return nil
+}
+
+func (x *Backups) GetFirstOnly() bool {
+	if x != nil {
+		return x.FirstOnly
+	}
+	return false
+}
+
+func (x *Backups) GetStartFrom() string {
+	if x != nil {
+		return x.StartFrom
+	}
+	return ""
+}
+
+func (x *Backups) GetCheck() string {
+	if x != nil {
+		return x.Check
+	}
+	return ""
+}
+
+func (x *Backups) GetDrillOf() string {
+	if x != nil {
+		return x.DrillOf
+	}
+	return ""
+}
+
+func (x *Backups) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *Backups) GetCreates() bool {
+	if x != nil {
+		return x.Creates
+	}
+	return false
+}
+
+func (x *Backups) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
+// BackupReport is provisionr.v1.BackupReport.
+type BackupReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot      string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Repository    string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupReport) Reset() {
+	*x = BackupReport{}
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupReport) ProtoMessage() {}
+
+func (x *BackupReport) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
+func (*BackupReport) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *BackupReport) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *BackupReport) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *BackupReport) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *BackupReport) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5724,7 +6057,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5736,7 +6069,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5749,7 +6082,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Command) GetName() string {
@@ -5872,7 +6205,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5884,7 +6217,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5897,7 +6230,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Timer) GetName() string {
@@ -5954,7 +6287,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5966,7 +6299,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5979,7 +6312,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Certificate) GetPath() string {
@@ -6025,7 +6358,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6037,7 +6370,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6050,7 +6383,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Repository) GetName() string {
@@ -6115,7 +6448,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,7 +6460,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6140,7 +6473,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Package) GetName() string {
@@ -6197,7 +6530,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6209,7 +6542,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6222,7 +6555,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Download) GetPath() string {
@@ -6308,7 +6641,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6320,7 +6653,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6333,7 +6666,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Group) GetName() string {
@@ -6378,7 +6711,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6390,7 +6723,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6403,7 +6736,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -6445,7 +6778,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6457,7 +6790,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6470,7 +6803,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *KernelModule) GetName() string {
@@ -6504,7 +6837,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6516,7 +6849,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,7 +6862,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -6562,7 +6895,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6907,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6920,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -6651,7 +6984,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6663,7 +6996,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6676,7 +7009,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -6711,7 +7044,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6723,7 +7056,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6736,7 +7069,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Route) GetTo() string {
@@ -6773,7 +7106,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6785,7 +7118,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6798,7 +7131,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -6857,7 +7190,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6869,7 +7202,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6882,7 +7215,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *File) GetPath() string {
@@ -7060,7 +7393,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7405,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7418,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -7111,7 +7444,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7456,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7469,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Part) GetLine() string {
@@ -7210,7 +7543,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7555,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7568,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *User) GetName() string {
@@ -7338,7 +7671,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7350,7 +7683,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7363,7 +7696,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -7416,7 +7749,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7428,7 +7761,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7441,7 +7774,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -7510,7 +7843,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7522,7 +7855,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7535,7 +7868,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -7580,7 +7913,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7592,7 +7925,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7605,7 +7938,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Service) GetName() string {
@@ -7724,7 +8057,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7736,7 +8069,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7749,7 +8082,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Dependency) GetPool() string {
@@ -7782,7 +8115,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7794,7 +8127,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7807,7 +8140,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -7863,7 +8196,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7875,7 +8208,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7888,7 +8221,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -7933,7 +8266,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8278,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8291,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Member) GetName() string {
@@ -8069,7 +8402,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8081,7 +8414,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8094,7 +8427,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -8221,7 +8554,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +8566,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +8579,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -8281,7 +8614,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8293,7 +8626,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8306,7 +8639,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -8364,14 +8697,16 @@ type Facts struct {
 	Cpus           uint32   `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	MemoryMib      uint32   `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
 	// The root file system and those that the pool lists.
-	Filesystems   []*FilesystemUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	Filesystems []*FilesystemUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	// Set if the machine is to be backed up.
+	Backup        *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8718,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8731,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -8462,6 +8797,13 @@ func (x *Facts) GetFilesystems() []*FilesystemUsage {
 	return nil
 }
 
+func (x *Facts) GetBackup() *BackupReport {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
 type ReportAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -8471,7 +8813,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8483,7 +8825,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8496,7 +8838,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -8526,7 +8868,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8538,7 +8880,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8551,7 +8893,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -8634,7 +8976,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8646,7 +8988,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8659,7 +9001,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -8730,7 +9072,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8742,7 +9084,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8755,7 +9097,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Exec) GetId() string {
@@ -8795,7 +9137,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8807,7 +9149,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8820,7 +9162,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -8846,7 +9188,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8858,7 +9200,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8871,7 +9213,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -8962,7 +9304,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9316,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9329,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Verify) GetId() string {
@@ -9006,7 +9348,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9018,7 +9360,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9031,7 +9373,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -9346,7 +9688,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05whole\x18\x02 \x01(\bR\x05whole\"3\n" +
 	"\tComponent\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x12\n" +
-	"\x04body\x18\x02 \x01(\fR\x04body\"\xaa\t\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\x80\n" +
+	"\n" +
 	"\x10MachineComponent\x12\x1d\n" +
 	"\n" +
 	"machine_id\x18\x01 \x01(\tR\tmachineId\x12\x12\n" +
@@ -9382,7 +9725,12 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04spot\x18\x1b \x01(\bR\x04spot\x12\x1f\n" +
 	"\vgrown_disks\x18F \x03(\rR\n" +
 	"grownDisks\x12\x18\n" +
-	"\aretries\x18G \x01(\rR\aretries\x12\"\n" +
+	"\aretries\x18G \x01(\rR\aretries\x12\x14\n" +
+	"\x05baked\x18H \x01(\bR\x05baked\x12\x1d\n" +
+	"\n" +
+	"had_backup\x18I \x01(\bR\thadBackup\x12\x1f\n" +
+	"\vbeside_slot\x18J \x01(\bR\n" +
+	"besideSlot\x12\"\n" +
 	"\x04copy\x182 \x01(\v2\x0e.agent.v1.CopyR\x04copy\x1aA\n" +
 	"\x13PackageMirrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -9447,7 +9795,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x03(\tR\aleftOut\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\xf2\f\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\x9f\r\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -9483,7 +9831,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bcommands\x18\x1d \x03(\v2\x11.agent.v1.CommandR\bcommands\x12'\n" +
 	"\x06timers\x18\x1e \x03(\v2\x0f.agent.v1.TimerR\x06timers\x129\n" +
 	"\fcertificates\x18\x1f \x03(\v2\x15.agent.v1.CertificateR\fcertificates\x12c\n" +
-	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x1a<\n" +
+	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x12+\n" +
+	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -9492,7 +9841,49 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aF\n" +
 	"\x18StructuredVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x06\n" +
+	"\aBackups\x12\x14\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x18\n" +
+	"\aexclude\x18\x02 \x03(\tR\aexclude\x12\x12\n" +
+	"\x04dump\x18\x03 \x01(\tR\x04dump\x12\x12\n" +
+	"\x04load\x18\x04 \x01(\tR\x04load\x12\x16\n" +
+	"\x06before\x18\x05 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\tR\x05after\x12\x12\n" +
+	"\x04stop\x18\a \x03(\tR\x04stop\x12\x1a\n" +
+	"\bservices\x18\b \x03(\tR\bservices\x12\x12\n" +
+	"\x04user\x18\t \x01(\tR\x04user\x12\x1e\n" +
+	"\n" +
+	"repository\x18\n" +
+	" \x01(\tR\n" +
+	"repository\x12\x16\n" +
+	"\x06secret\x18\v \x01(\tR\x06secret\x12D\n" +
+	"\venvironment\x18\f \x03(\v2\".agent.v1.Backups.EnvironmentEntryR\venvironment\x12/\n" +
+	"\x04keep\x18\r \x03(\v2\x1b.agent.v1.Backups.KeepEntryR\x04keep\x122\n" +
+	"\amax_age\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x123\n" +
+	"\atimeout\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\atimeout\x121\n" +
+	"\x06spread\x18\x10 \x01(\v2\x19.google.protobuf.DurationR\x06spread\x12\x1d\n" +
+	"\n" +
+	"first_only\x18\x11 \x01(\bR\tfirstOnly\x12\x1d\n" +
+	"\n" +
+	"start_from\x18\x12 \x01(\tR\tstartFrom\x12\x14\n" +
+	"\x05check\x18\x13 \x01(\tR\x05check\x12\x19\n" +
+	"\bdrill_of\x18\x14 \x01(\tR\adrillOf\x12\x10\n" +
+	"\x03uid\x18\x15 \x01(\tR\x03uid\x12\x18\n" +
+	"\acreates\x18\x16 \x01(\bR\acreates\x12\x18\n" +
+	"\astandby\x18\x17 \x01(\bR\astandby\x1a>\n" +
+	"\x10EnvironmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
+	"\tKeepEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x90\x01\n" +
+	"\fBackupReport\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x04 \x01(\tR\n" +
+	"repository\"\xfe\x03\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x18\n" +
@@ -9748,7 +10139,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
 	"\bevidence\x18\x04 \x03(\tR\bevidence\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\tR\x04next\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\"\xc5\x02\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"\xf5\x02\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -9760,7 +10151,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12\x1d\n" +
 	"\n" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12;\n" +
-	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\"'\n" +
+	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\x12.\n" +
+	"\x06backup\x18\n" +
+	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\"'\n" +
 	"\tReportAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\xed\a\n" +
 	"\x05Proof\x12\x1e\n" +
@@ -9898,7 +10291,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -9969,76 +10362,80 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*BakeResult)(nil),             // 66: agent.v1.BakeResult
 	(*OperatingSystem)(nil),        // 67: agent.v1.OperatingSystem
 	(*PoolComponent)(nil),          // 68: agent.v1.PoolComponent
-	(*Command)(nil),                // 69: agent.v1.Command
-	(*Timer)(nil),                  // 70: agent.v1.Timer
-	(*Certificate)(nil),            // 71: agent.v1.Certificate
-	(*Repository)(nil),             // 72: agent.v1.Repository
-	(*Package)(nil),                // 73: agent.v1.Package
-	(*Download)(nil),               // 74: agent.v1.Download
-	(*Group)(nil),                  // 75: agent.v1.Group
-	(*Ssh)(nil),                    // 76: agent.v1.Ssh
-	(*KernelModule)(nil),           // 77: agent.v1.KernelModule
-	(*Swap)(nil),                   // 78: agent.v1.Swap
-	(*Filesystem)(nil),             // 79: agent.v1.Filesystem
-	(*Networking)(nil),             // 80: agent.v1.Networking
-	(*Route)(nil),                  // 81: agent.v1.Route
-	(*OsPolicy)(nil),               // 82: agent.v1.OsPolicy
-	(*File)(nil),                   // 83: agent.v1.File
-	(*Parts)(nil),                  // 84: agent.v1.Parts
-	(*Part)(nil),                   // 85: agent.v1.Part
-	(*User)(nil),                   // 86: agent.v1.User
-	(*Firewall)(nil),               // 87: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 88: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 89: agent.v1.PortRange
-	(*Service)(nil),                // 90: agent.v1.Service
-	(*Dependency)(nil),             // 91: agent.v1.Dependency
-	(*Initializer)(nil),            // 92: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 93: agent.v1.MemberChunk
-	(*Member)(nil),                 // 94: agent.v1.Member
-	(*Report)(nil),                 // 95: agent.v1.Report
-	(*Reclaim)(nil),                // 96: agent.v1.Reclaim
-	(*Failure)(nil),                // 97: agent.v1.Failure
-	(*Facts)(nil),                  // 98: agent.v1.Facts
-	(*ReportAck)(nil),              // 99: agent.v1.ReportAck
-	(*Proof)(nil),                  // 100: agent.v1.Proof
-	(*ResourceChange)(nil),         // 101: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 102: agent.v1.Exec
-	(*ExecCancel)(nil),             // 103: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 104: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 105: agent.v1.Verify
-	(*VerifyDone)(nil),             // 106: agent.v1.VerifyDone
-	nil,                            // 107: agent.v1.Task.EnvironmentEntry
-	nil,                            // 108: agent.v1.Task.SecretsEntry
-	nil,                            // 109: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 110: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 111: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 112: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 113: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 114: agent.v1.Command.EnvironmentEntry
-	nil,                            // 115: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 116: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 117: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 118: google.protobuf.Duration
+	(*Backups)(nil),                // 69: agent.v1.Backups
+	(*BackupReport)(nil),           // 70: agent.v1.BackupReport
+	(*Command)(nil),                // 71: agent.v1.Command
+	(*Timer)(nil),                  // 72: agent.v1.Timer
+	(*Certificate)(nil),            // 73: agent.v1.Certificate
+	(*Repository)(nil),             // 74: agent.v1.Repository
+	(*Package)(nil),                // 75: agent.v1.Package
+	(*Download)(nil),               // 76: agent.v1.Download
+	(*Group)(nil),                  // 77: agent.v1.Group
+	(*Ssh)(nil),                    // 78: agent.v1.Ssh
+	(*KernelModule)(nil),           // 79: agent.v1.KernelModule
+	(*Swap)(nil),                   // 80: agent.v1.Swap
+	(*Filesystem)(nil),             // 81: agent.v1.Filesystem
+	(*Networking)(nil),             // 82: agent.v1.Networking
+	(*Route)(nil),                  // 83: agent.v1.Route
+	(*OsPolicy)(nil),               // 84: agent.v1.OsPolicy
+	(*File)(nil),                   // 85: agent.v1.File
+	(*Parts)(nil),                  // 86: agent.v1.Parts
+	(*Part)(nil),                   // 87: agent.v1.Part
+	(*User)(nil),                   // 88: agent.v1.User
+	(*Firewall)(nil),               // 89: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 90: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 91: agent.v1.PortRange
+	(*Service)(nil),                // 92: agent.v1.Service
+	(*Dependency)(nil),             // 93: agent.v1.Dependency
+	(*Initializer)(nil),            // 94: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 95: agent.v1.MemberChunk
+	(*Member)(nil),                 // 96: agent.v1.Member
+	(*Report)(nil),                 // 97: agent.v1.Report
+	(*Reclaim)(nil),                // 98: agent.v1.Reclaim
+	(*Failure)(nil),                // 99: agent.v1.Failure
+	(*Facts)(nil),                  // 100: agent.v1.Facts
+	(*ReportAck)(nil),              // 101: agent.v1.ReportAck
+	(*Proof)(nil),                  // 102: agent.v1.Proof
+	(*ResourceChange)(nil),         // 103: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 104: agent.v1.Exec
+	(*ExecCancel)(nil),             // 105: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 106: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 107: agent.v1.Verify
+	(*VerifyDone)(nil),             // 108: agent.v1.VerifyDone
+	nil,                            // 109: agent.v1.Task.EnvironmentEntry
+	nil,                            // 110: agent.v1.Task.SecretsEntry
+	nil,                            // 111: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 112: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 113: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 114: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 115: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 116: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 117: agent.v1.Backups.KeepEntry
+	nil,                            // 118: agent.v1.Command.EnvironmentEntry
+	nil,                            // 119: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 120: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 121: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 122: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	117, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	117, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	121, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	121, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
 	49,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
 	57,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	95,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	104, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	106, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	97,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	106, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	108, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
 	50,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
 	51,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
 	58,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	102, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	103, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	105, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	99,  // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	104, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	105, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	107, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	101, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
 	52,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
@@ -10058,122 +10455,130 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	38,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
 	42,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
 	26,  // 36: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	117, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	121, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
 	28,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
 	27,  // 39: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	117, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	121, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
 	5,   // 41: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
 	51,  // 42: agent.v1.Preview.desired:type_name -> agent.v1.Desired
 	58,  // 43: agent.v1.Preview.components:type_name -> agent.v1.Component
-	101, // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	101, // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	107, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	118, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	118, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	108, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	103, // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	103, // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	109, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	122, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	122, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	110, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
 	40,  // 50: agent.v1.Task.masks:type_name -> agent.v1.Mask
 	44,  // 51: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	117, // 52: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	117, // 53: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	121, // 52: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	121, // 53: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
 	39,  // 54: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
 	40,  // 55: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	118, // 56: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	122, // 56: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
 	43,  // 57: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
 	48,  // 58: agent.v1.Examine.checks:type_name -> agent.v1.Check
 	47,  // 59: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	118, // 60: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	117, // 61: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	117, // 62: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	122, // 60: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	121, // 61: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	121, // 62: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 63: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
 	56,  // 64: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
 	55,  // 65: agent.v1.Desired.hold:type_name -> agent.v1.Hold
 	56,  // 66: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
 	55,  // 67: agent.v1.Update.hold:type_name -> agent.v1.Hold
 	53,  // 68: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	94,  // 69: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	117, // 70: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	96,  // 69: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	121, // 70: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
 	67,  // 71: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	109, // 72: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	111, // 72: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
 	62,  // 73: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	110, // 74: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	112, // 74: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
 	60,  // 75: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
 	64,  // 76: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
 	59,  // 77: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
 	68,  // 78: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	72,  // 79: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	73,  // 80: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	83,  // 81: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	86,  // 82: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	118, // 83: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	87,  // 84: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	90,  // 85: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	111, // 86: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	74,  // 87: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	75,  // 88: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	76,  // 89: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	112, // 90: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	77,  // 91: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	78,  // 92: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	79,  // 93: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	80,  // 94: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	82,  // 95: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	74,  // 79: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	75,  // 80: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	85,  // 81: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	88,  // 82: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	122, // 83: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	89,  // 84: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	92,  // 85: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	113, // 86: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	76,  // 87: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	77,  // 88: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	78,  // 89: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	114, // 90: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	79,  // 91: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	80,  // 92: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	81,  // 93: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	82,  // 94: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	84,  // 95: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
 	7,   // 96: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
 	48,  // 97: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	69,  // 98: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	70,  // 99: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	71,  // 100: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	113, // 101: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	114, // 102: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	118, // 103: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	115, // 104: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	118, // 105: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	116, // 106: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	81,  // 107: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	84,  // 108: agent.v1.File.parts:type_name -> agent.v1.Parts
-	85,  // 109: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	88,  // 110: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	88,  // 111: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	89,  // 112: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	91,  // 113: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	92,  // 114: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	118, // 115: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	94,  // 116: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	100, // 117: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	101, // 118: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	98,  // 119: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	97,  // 120: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	96,  // 121: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	61,  // 122: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 123: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 124: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	1,   // 125: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	97,  // 126: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	117, // 127: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	97,  // 128: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	118, // 129: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 130: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 131: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 132: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 133: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 134: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 135: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 136: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 137: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 138: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 139: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 140: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 141: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 142: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 143: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 144: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 145: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 146: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 147: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	139, // [139:148] is the sub-list for method output_type
-	130, // [130:139] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	71,  // 98: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	72,  // 99: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	73,  // 100: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	115, // 101: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	69,  // 102: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	116, // 103: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	117, // 104: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	122, // 105: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	122, // 106: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	122, // 107: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	121, // 108: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	118, // 109: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	122, // 110: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	119, // 111: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	122, // 112: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	120, // 113: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	83,  // 114: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	86,  // 115: agent.v1.File.parts:type_name -> agent.v1.Parts
+	87,  // 116: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	90,  // 117: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	90,  // 118: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	91,  // 119: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	93,  // 120: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	94,  // 121: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	122, // 122: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	96,  // 123: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	102, // 124: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	103, // 125: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	100, // 126: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	99,  // 127: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	98,  // 128: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	61,  // 129: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 130: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 131: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	70,  // 132: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 133: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	99,  // 134: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	121, // 135: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	99,  // 136: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	122, // 137: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 138: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 139: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 140: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 141: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 142: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 143: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 144: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 145: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 146: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 147: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 148: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 149: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 150: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 151: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 152: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 153: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 154: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 155: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	147, // [147:156] is the sub-list for method output_type
+	138, // [138:147] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10222,7 +10627,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[80].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[82].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -10231,11 +10636,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[83].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[87].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[92].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[101].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[99].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[103].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -10247,7 +10652,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   114,
+			NumMessages:   118,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,7 +37,7 @@ const (
 	FailureKind_FAILURE_KIND_CONTESTED FailureKind = 4
 	// A unit has not finished starting. In a rollout it has until the deadline.
 	FailureKind_FAILURE_KIND_STARTING FailureKind = 5
-	// The last job of a timer has failed. The machine stays in service.
+	// The last job of a timer has failed, or a backup has failed or is overdue. The machine stays in service.
 	FailureKind_FAILURE_KIND_JOB FailureKind = 6
 	// A built-in proof does not hold.
 	FailureKind_FAILURE_KIND_PROOF FailureKind = 7

@@ -446,7 +446,9 @@ type Slot struct {
 	Fallback string `protobuf:"bytes,15,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	// The last machine that served with kept disks, from when it is gone until the next one is ready. If the pool has left that machine's
 	// provider, the next one is made like it all the same, so that the data can be copied from there.
-	DisksWith     *MachineSpec `protobuf:"bytes,20,opt,name=disks_with,json=disksWith,proto3" json:"disks_with,omitempty"`
+	DisksWith *MachineSpec `protobuf:"bytes,20,opt,name=disks_with,json=disksWith,proto3" json:"disks_with,omitempty"`
+	// Its last backup, by any of its machines.
+	Backup        *BackupReport `protobuf:"bytes,21,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +542,13 @@ func (x *Slot) GetFallback() string {
 func (x *Slot) GetDisksWith() *MachineSpec {
 	if x != nil {
 		return x.DisksWith
+	}
+	return nil
+}
+
+func (x *Slot) GetBackup() *BackupReport {
+	if x != nil {
+		return x.Backup
 	}
 	return nil
 }
@@ -1178,7 +1187,9 @@ type Facts struct {
 	Cpus      uint32 `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	MemoryMib uint32 `protobuf:"varint,8,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
 	// The root file system and those that the pool lists. Small changes are not reported.
-	Filesystems   []*DiskUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	Filesystems []*DiskUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
+	// Set if the machine is to be backed up.
+	Backup        *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1272,6 +1283,13 @@ func (x *Facts) GetMemoryMib() uint32 {
 func (x *Facts) GetFilesystems() []*DiskUsage {
 	if x != nil {
 		return x.Filesystems
+	}
+	return nil
+}
+
+func (x *Facts) GetBackup() *BackupReport {
+	if x != nil {
+		return x.Backup
 	}
 	return nil
 }
@@ -2991,7 +3009,7 @@ var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -3010,7 +3028,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xa6\x02\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xe1\x02\n" +
 	"\x04Slot\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
@@ -3021,7 +3039,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06served\x18\a \x01(\bB\x04\xb0\xed\x18\x05R\x06served\x12 \n" +
 	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
 	"\n" +
-	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\"\xa3\x0e\n" +
+	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\x129\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xa3\x0e\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3089,7 +3108,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xca\x02\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x85\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3101,7 +3120,9 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12\x1d\n" +
 	"\n" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12@\n" +
-	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\"\xaa\x01\n" +
+	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\x129\n" +
+	"\x06backup\x18\n" +
+	" \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xaa\x01\n" +
 	"\tDiskUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +
@@ -3358,12 +3379,13 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Image)(nil),                 // 33: provisionr.v1.Image
 	(*Placement)(nil),             // 34: provisionr.v1.Placement
 	(*Spot)(nil),                  // 35: provisionr.v1.Spot
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 37: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 38: provisionr.v1.Failure
-	(*Membership)(nil),            // 39: provisionr.v1.Membership
-	(*Network)(nil),               // 40: provisionr.v1.Network
-	(*LoadBalancer)(nil),          // 41: provisionr.v1.LoadBalancer
+	(*BackupReport)(nil),          // 36: provisionr.v1.BackupReport
+	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 38: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 39: provisionr.v1.Failure
+	(*Membership)(nil),            // 40: provisionr.v1.Membership
+	(*Network)(nil),               // 41: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 42: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	30, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
@@ -3376,72 +3398,74 @@ var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	35, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
 	30, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
 	4,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
-	0,  // 10: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	36, // 11: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	36, // 12: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	17, // 13: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	36, // 14: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	14, // 15: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	16, // 16: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	36, // 17: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	13, // 18: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	10, // 19: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	9,  // 20: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	9,  // 21: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	8,  // 22: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	36, // 23: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	37, // 24: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	38, // 25: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	38, // 26: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	12, // 27: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	7,  // 28: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	36, // 29: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	39, // 30: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	36, // 31: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	36, // 32: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	36, // 33: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	36, // 34: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 35: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	36, // 36: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	36, // 37: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	11, // 38: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	36, // 39: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	36, // 40: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	36, // 41: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	38, // 42: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	15, // 43: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	36, // 44: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	31, // 45: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	32, // 46: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	24, // 47: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	20, // 48: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	33, // 49: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	34, // 50: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	35, // 51: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	27, // 52: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	36, // 53: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	28, // 54: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	31, // 55: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	32, // 56: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	33, // 57: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	34, // 58: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	35, // 59: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	40, // 60: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	41, // 61: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	20, // 62: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	23, // 63: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	29, // 64: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 65: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	36, // 66: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	38, // 67: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	26, // 68: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	36, // 69: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 70: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	36, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
+	0,  // 11: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
+	37, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	37, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	17, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	37, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	14, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	16, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	37, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	13, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	10, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	9,  // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	9,  // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	8,  // 23: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	37, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	38, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	39, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	39, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	12, // 28: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	7,  // 29: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	37, // 30: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	40, // 31: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	37, // 32: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	37, // 33: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	37, // 34: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	37, // 35: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 36: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	37, // 37: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	37, // 38: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	11, // 39: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	36, // 40: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	37, // 41: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	37, // 42: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	37, // 43: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	39, // 44: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	15, // 45: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	37, // 46: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	31, // 47: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	32, // 48: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	24, // 49: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	20, // 50: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	33, // 51: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	34, // 52: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	35, // 53: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	27, // 54: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	37, // 55: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	28, // 56: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	31, // 57: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	32, // 58: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	33, // 59: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	34, // 60: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	35, // 61: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	41, // 62: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	42, // 63: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	20, // 64: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	23, // 65: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	29, // 66: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 67: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	37, // 68: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	39, // 69: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	26, // 70: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	37, // 71: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 72: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -3449,6 +3473,7 @@ func file_provisionr_v1_machine_proto_init() {
 	if File_provisionr_v1_machine_proto != nil {
 		return
 	}
+	file_provisionr_v1_backup_proto_init()
 	file_provisionr_v1_balancer_proto_init()
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()

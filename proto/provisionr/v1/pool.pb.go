@@ -1077,6 +1077,8 @@ type PoolSpec struct {
 	Commands []*Command `protobuf:"bytes,57,rep,name=commands,proto3" json:"commands,omitempty"`
 	// Scheduled jobs.
 	Timers []*Timer `protobuf:"bytes,58,rep,name=timers,proto3" json:"timers,omitempty"`
+	// Backups of the machines' data.
+	Backups *Backups `protobuf:"bytes,88,opt,name=backups,proto3" json:"backups,omitempty"`
 	// TLS certificates for the pool's services.
 	Certificates []*ServiceCertificate `protobuf:"bytes,59,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// The variables that are lists or maps, each as JSON. In a manifest, write them under variables.
@@ -1496,6 +1498,13 @@ func (x *PoolSpec) GetCommands() []*Command {
 func (x *PoolSpec) GetTimers() []*Timer {
 	if x != nil {
 		return x.Timers
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetBackups() *Backups {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -2439,7 +2448,9 @@ type PoolStatus struct {
 	// Where the pool has or may get machines, sorted.
 	Places []*PoolPlace `protobuf:"bytes,20,rep,name=places,proto3" json:"places,omitempty"`
 	// The state of the pool's baked image at each provider where it bakes, one sentence each. Set only when a single pool is requested.
-	Baking        []string `protobuf:"bytes,25,rep,name=baking,proto3" json:"baking,omitempty"`
+	Baking []string `protobuf:"bytes,25,rep,name=baking,proto3" json:"baking,omitempty"`
+	// Set if the pool has backups.
+	Backups       *BackupStatus `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2547,6 +2558,13 @@ func (x *PoolStatus) GetPlaces() []*PoolPlace {
 func (x *PoolStatus) GetBaking() []string {
 	if x != nil {
 		return x.Baking
+	}
+	return nil
+}
+
+func (x *PoolStatus) GetBackups() *BackupStatus {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -2670,7 +2688,7 @@ var File_provisionr_v1_pool_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
+	"\x18provisionr/v1/pool.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fprovisionr/v1/assumptions.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1bprovisionr/v1/rollout.proto\"\xb1\x04\n" +
 	"\x04Pool\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2752,7 +2770,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\x8b'\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xfc'\n" +
 	"\bPoolSpec\x12 \n" +
 	"\x04size\x18\x01 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01R\x04size\x12,\n" +
 	"\bmin_size\x18\x02 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01H\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
@@ -2829,7 +2847,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x06checks\x188 \x03(\v2\x14.provisionr.v1.CheckB\x10\xbaH\x05\x92\x01\x02\x10 \xb0\xed\x18\x05\xd0\xf1\x18\x01R\x06checks\x12\x91\x01\n" +
 	"\bcommands\x189 \x03(\v2\x16.provisionr.v1.CommandB]\xbaH\x05\x92\x01\x02\x10d\xb0\xed\x18\x06\xd0\xf1\x18\x01\xda\xf1\x18I\n" +
 	"\bcommands:=command {name} is no longer run or proven; what it made staysR\bcommands\x12[\n" +
-	"\x06timers\x18: \x03(\v2\x14.provisionr.v1.TimerB-\xbaH\x05\x92\x01\x02\x10d\xb0\xed\x18\x06\xd0\xf1\x18\x01\xda\xf1\x18\x19:\x17timer {name} is removedR\x06timers\x12\x98\x01\n" +
+	"\x06timers\x18: \x03(\v2\x14.provisionr.v1.TimerB-\xbaH\x05\x92\x01\x02\x10d\xb0\xed\x18\x06\xd0\xf1\x18\x01\xda\xf1\x18\x19:\x17timer {name} is removedR\x06timers\x12o\n" +
+	"\abackups\x18X \x01(\v2\x16.provisionr.v1.BackupsB=\xb0\xed\x18\a\xda\xf1\x185:3the pool is no longer backed up; its snapshots stayR\abackups\x12\x98\x01\n" +
 	"\fcertificates\x18; \x03(\v2!.provisionr.v1.ServiceCertificateBQ\xbaH\x05\x92\x01\x02\x10\x10\xb0\xed\x18\x06\xd0\xf1\x18\x01\xda\xf1\x18=\n" +
 	"\fcertificates:-the key and certificate in {path} are removedR\fcertificates\x12\xa7\x01\n" +
 	"\x14structured_variables\x18< \x03(\v20.provisionr.v1.PoolSpec.StructuredVariablesEntryBB\xbaH1\x9a\x01.\x10\xf4\x03\"!r\x1f2\x1d^[A-Za-z_][A-Za-z0-9_]{0,62}$*\x06r\x04(\x80\x80\x04\xb0\xed\x18\x06\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\x13structuredVariables\x1a_\n" +
@@ -2932,7 +2951,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"r\bR\x06hadoop\xda\xf1\x18\r\n" +
 	"\vhadoop.fqdnR\bprofiles\x12B\n" +
 	"\rhadoop_config\x18\x03 \x01(\tB\x1d\xbaH\x05r\x03\x18\x80\b\xb0\xed\x18\x05\xda\xf1\x18\r\n" +
-	"\vhadoop.javaR\fhadoopConfig\"\xde\x02\n" +
+	"\vhadoop.javaR\fhadoopConfig\"\x95\x03\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -2947,7 +2966,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"up_to_date\x18\r \x01(\rR\bupToDate\x126\n" +
 	"\bfailures\x18\x0e \x03(\v2\x1a.provisionr.v1.SlotFailureR\bfailures\x120\n" +
 	"\x06places\x18\x14 \x03(\v2\x18.provisionr.v1.PoolPlaceR\x06places\x12\x16\n" +
-	"\x06baking\x18\x19 \x03(\tR\x06baking\"]\n" +
+	"\x06baking\x18\x19 \x03(\tR\x06baking\x125\n" +
+	"\abackups\x18\x1a \x01(\v2\x1b.provisionr.v1.BackupStatusR\abackups\"]\n" +
 	"\tPoolPlace\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x18\n" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x1a\n" +
@@ -3039,7 +3059,9 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	(*Check)(nil),                 // 57: provisionr.v1.Check
 	(*Command)(nil),               // 58: provisionr.v1.Command
 	(*Timer)(nil),                 // 59: provisionr.v1.Timer
-	(*ServiceCertificate)(nil),    // 60: provisionr.v1.ServiceCertificate
+	(*Backups)(nil),               // 60: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 61: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 62: provisionr.v1.BackupStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	29, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
@@ -3106,27 +3128,29 @@ var file_provisionr_v1_pool_proto_depIdxs = []int32{
 	57, // 61: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
 	58, // 62: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
 	59, // 63: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	60, // 64: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
-	28, // 65: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	16, // 66: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	17, // 67: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	18, // 68: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	36, // 69: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	15, // 70: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	15, // 71: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	35, // 72: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	35, // 73: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	35, // 74: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	35, // 75: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	23, // 76: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	22, // 77: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	32, // 78: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	11, // 79: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	80, // [80:80] is the sub-list for method output_type
-	80, // [80:80] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	60, // 64: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	61, // 65: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	28, // 66: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
+	16, // 67: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	17, // 68: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	18, // 69: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	36, // 70: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	15, // 71: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	15, // 72: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	35, // 73: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	35, // 74: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	35, // 75: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	35, // 76: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	23, // 77: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	22, // 78: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	62, // 79: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	32, // 80: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	11, // 81: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3135,6 +3159,7 @@ func file_provisionr_v1_pool_proto_init() {
 		return
 	}
 	file_provisionr_v1_assumptions_proto_init()
+	file_provisionr_v1_backup_proto_init()
 	file_provisionr_v1_balancer_proto_init()
 	file_provisionr_v1_failure_proto_init()
 	file_provisionr_v1_fleet_proto_init()

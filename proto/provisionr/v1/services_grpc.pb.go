@@ -1030,6 +1030,7 @@ const (
 	MachineService_RebootMachine_FullMethodName   = "/provisionr.v1.MachineService/RebootMachine"
 	MachineService_ReplaceMachine_FullMethodName  = "/provisionr.v1.MachineService/ReplaceMachine"
 	MachineService_HoldMachine_FullMethodName     = "/provisionr.v1.MachineService/HoldMachine"
+	MachineService_ListSnapshots_FullMethodName   = "/provisionr.v1.MachineService/ListSnapshots"
 	MachineService_RemoveMachine_FullMethodName   = "/provisionr.v1.MachineService/RemoveMachine"
 	MachineService_ExplainMachine_FullMethodName  = "/provisionr.v1.MachineService/ExplainMachine"
 	MachineService_GetUserData_FullMethodName     = "/provisionr.v1.MachineService/GetUserData"
@@ -1064,6 +1065,8 @@ type MachineServiceClient interface {
 	ReplaceMachine(ctx context.Context, in *ReplaceMachineRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
 	HoldMachine(ctx context.Context, in *HoldMachineRequest, opts ...grpc.CallOption) (*Machine, error)
+	// ListSnapshots asks a machine for its pool's backups. The workflows backups-POOL-save, -restore and -drill act on them.
+	ListSnapshots(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error)
 	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
@@ -1212,6 +1215,16 @@ func (c *machineServiceClient) HoldMachine(ctx context.Context, in *HoldMachineR
 	return out, nil
 }
 
+func (c *machineServiceClient) ListSnapshots(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListSnapshotsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListSnapshotsResponse)
+	err := c.cc.Invoke(ctx, MachineService_ListSnapshots_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineServiceClient) RemoveMachine(ctx context.Context, in *RemoveMachineRequest, opts ...grpc.CallOption) (*RemoveMachineResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveMachineResponse)
@@ -1280,6 +1293,8 @@ type MachineServiceServer interface {
 	ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error)
 	// HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
 	HoldMachine(context.Context, *HoldMachineRequest) (*Machine, error)
+	// ListSnapshots asks a machine for its pool's backups. The workflows backups-POOL-save, -restore and -drill act on them.
+	ListSnapshots(context.Context, *GetMachineRequest) (*ListSnapshotsResponse, error)
 	// RemoveMachine shrinks a pool by one, draining and deleting the given machine.
 	RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error)
 	// ExplainMachine tells why a machine exists and how it reached its current state: who asked for it, the request to the
@@ -1332,6 +1347,9 @@ func (UnimplementedMachineServiceServer) ReplaceMachine(context.Context, *Replac
 }
 func (UnimplementedMachineServiceServer) HoldMachine(context.Context, *HoldMachineRequest) (*Machine, error) {
 	return nil, status.Error(codes.Unimplemented, "method HoldMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) ListSnapshots(context.Context, *GetMachineRequest) (*ListSnapshotsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSnapshots not implemented")
 }
 func (UnimplementedMachineServiceServer) RemoveMachine(context.Context, *RemoveMachineRequest) (*RemoveMachineResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveMachine not implemented")
@@ -1550,6 +1568,24 @@ func _MachineService_HoldMachine_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MachineService_ListSnapshots_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).ListSnapshots(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_ListSnapshots_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).ListSnapshots(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MachineService_RemoveMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveMachineRequest)
 	if err := dec(in); err != nil {
@@ -1664,6 +1700,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "HoldMachine",
 			Handler:    _MachineService_HoldMachine_Handler,
+		},
+		{
+			MethodName: "ListSnapshots",
+			Handler:    _MachineService_ListSnapshots_Handler,
 		},
 		{
 			MethodName: "RemoveMachine",

@@ -279,7 +279,7 @@ func (x *WorkflowParameter) GetChoices() []string {
 	return nil
 }
 
-// WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow and rundeck is required.
+// WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
 type WorkflowStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A name that is unique in the workflow. Later steps read this step's output with output "NAME".
@@ -303,6 +303,9 @@ type WorkflowStep struct {
 	Workflow *Subflow `protobuf:"bytes,9,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	// Runs a Rundeck job and waits for it.
 	Rundeck *RundeckJob `protobuf:"bytes,10,opt,name=rundeck,proto3" json:"rundeck,omitempty"`
+	// Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output
+	// has the keys machine and slot. The machine is deleted when the run ends.
+	Drill string `protobuf:"bytes,11,opt,name=drill,proto3" json:"drill,omitempty"`
 	// A template. The step is skipped if it renders as empty or as a spelling of false, such as false, no, off, 0 or null. Text that
 	// spells neither false nor true counts as true, with a warning.
 	If string `protobuf:"bytes,20,opt,name=if,proto3" json:"if,omitempty"`
@@ -413,6 +416,13 @@ func (x *WorkflowStep) GetRundeck() *RundeckJob {
 		return x.Rundeck
 	}
 	return nil
+}
+
+func (x *WorkflowStep) GetDrill() string {
+	if x != nil {
+		return x.Drill
+	}
+	return ""
 }
 
 func (x *WorkflowStep) GetIf() string {
@@ -2567,7 +2577,7 @@ func (x *PlannedWave) GetMachines() []string {
 // PlannedAction is one command, script, request, manifest, action or wait.
 type PlannedAction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck and step.
+	// One of run, script, action, wait, last, approve, tell, call, scale, apply, workflow, rundeck, drill and step.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The whole text.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
@@ -2754,7 +2764,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\adefault\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80 H\x00R\adefault\x88\x01\x01\x12)\n" +
 	"\achoices\x18\x04 \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\achoicesB\n" +
 	"\n" +
-	"\b_default\"\x87\x05\n" +
+	"\b_default\"\xab\x05\n" +
 	"\fWorkflowStep\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x126\n" +
 	"\bmachines\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineWorkR\bmachines\x12'\n" +
@@ -2766,7 +2776,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05apply\x18\b \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x05apply\x122\n" +
 	"\bworkflow\x18\t \x01(\v2\x16.provisionr.v1.SubflowR\bworkflow\x123\n" +
 	"\arundeck\x18\n" +
-	" \x01(\v2\x19.provisionr.v1.RundeckJobR\arundeck\x12\x18\n" +
+	" \x01(\v2\x19.provisionr.v1.RundeckJobR\arundeck\x12\"\n" +
+	"\x05drill\x18\v \x01(\tB\f\xbaH\x05r\x03(\xff\x01\xb0\xed\x18\aR\x05drill\x12\x18\n" +
 	"\x02if\x18\x14 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x02if\x12F\n" +
 	"\atimeout\x18\x15 \x01(\v2\x19.google.protobuf.DurationB\x11\xbaH\x0e\xaa\x01\v\"\x05\b\x80\x9a\x9e\x012\x02\b\x01R\atimeout\x12=\n" +
 	"\n" +

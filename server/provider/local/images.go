@@ -183,7 +183,7 @@ func (p *Provider) Cleanup(ctx context.Context) error {
 	if err := p.Host.Cleanup(ctx); err != nil {
 		return err
 	}
-	err := os.RemoveAll(p.imagesDir())
+	err := errors.Join(os.RemoveAll(p.imagesDir()), os.RemoveAll(p.backupsDir()))
 	_ = os.Remove(p.config.DataDir) // This fails if the directory holds other files.
 	return err
 }

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/host"
@@ -87,14 +89,30 @@ func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (cont
 	id := request.GetMachineId()
 	group, err := p.machineCgroup(id)
 	hostname, _, _ := strings.Cut(request.GetFqdn(), ".")
+	backups, errBackups := p.backupsOf(request)
 	return container.Spec{
 		MachineID: id, Hostname: hostname, Lower: lower, Dir: p.machineDir(id), IDBase: host.IDBase(id), Group: group.Dir,
-		Image: p.layer(request.GetChoice().GetImage()),
+		Image: p.layer(request.GetChoice().GetImage()), Backups: backups,
 		Link: container.Link{
 			Bridge: p.Networks.Bridge(request.GetNetwork()), Host: p.linkName(id), Inside: "eth0",
 			MAC: host.HardwareAddress(id).String(), Alias: p.Scope,
 		},
-	}, err
+	}, cmp.Or(err, errBackups)
+}
+
+func (p *Provider) backupsDir() string { return filepath.Join(p.config.DataDir, "backups") }
+
+// backupsOf returns the directory that the machines of a pool share with those of its drills. A baking machine has none.
+func (p *Provider) backupsOf(request *provisionrv1.LaunchRequest) (string, error) {
+	pool := request.GetPool()
+	if source := request.GetLabels()[spec.DrillLabel]; spec.DrillPool(source) == pool {
+		pool = source
+	}
+	if request.GetForImage() || !filepath.IsLocal(pool) {
+		return "", nil
+	}
+	dir := filepath.Join(p.backupsDir(), pool)
+	return dir, os.MkdirAll(dir, 0o700)
 }
 
 // boot starts a machine's keeper, and with it the machine.

@@ -98,6 +98,9 @@ func (p *planner) warnings(b *budget, m *provisionrv1.Machine) (all []*provision
 	if w := p.cutOff(b, m); w != nil {
 		add(w, w.GetSince())
 	}
+	if w := poolview.BackupWarning(p.Snapshot, b.pool, m, p.due); w != nil {
+		add(w, timestamppb.New(p.now))
+	}
 	for _, w := range poolview.BalancerWarnings(m) {
 		add(w, timestamppb.New(p.now))
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/findings"
+	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
 	"github.com/provisionr/provisionr/server/replacement"
@@ -202,7 +203,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
 			objection = nil
 		}
-		if d = p.diagnose(b, m, objection); p.stranded(b, m, d.failure) {
+		if d = p.diagnose(b, m, objection); p.stranded(b, m, d.failure) || d.failure != nil && p.beingRestored(m) {
 			p.moveFor(m, degraded, d, time.Time{})
 			return
 		}
@@ -238,6 +239,18 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	default:
 		p.show(m, d)
 	}
+}
+
+// beingRestored reports whether a person restores a machine's data from a backup. One that fails for lack of that data is then degraded,
+// so that it gets its turn and has no deadline.
+func (p *planner) beingRestored(m *provisionrv1.Machine) bool {
+	for r := range p.Snapshot.ActiveRuns() {
+		parts := state.CurrentStep(r).GetMachines()
+		if r.GetWorkflow() == spec.BackupWorkflow(m.GetSpec().GetPool(), "restore") && len(parts) > 0 && parts[0].GetId() == m.GetMetadata().GetName() {
+			return true
+		}
+	}
+	return false
 }
 
 // extendAfterRestore extends the deadline of a machine whose record was restored from a snapshot, and reports whether it did. The machine may

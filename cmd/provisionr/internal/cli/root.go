@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/access"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/backup"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/cluster"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/machine"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/network"
@@ -64,7 +65,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		start.NewStatus, start.NewOpen, start.NewInit,
 		pool.NewPlan, pool.NewApply, pool.NewDiff, pool.NewEdit, pool.NewScale, pool.NewDelete, pool.NewValidate,
 		pool.NewRollout, pool.NewWait, pool.NewDescribe, pool.NewVerify, pool.NewWhy,
-		object.NewGet, object.NewEvents, object.NewExplain, workflow.New, network.NewDNS, network.NewReach,
+		object.NewGet, object.NewEvents, object.NewExplain, workflow.New, backup.New, network.NewDNS, network.NewReach,
 		machine.New, machine.NewExec, machine.NewLogs, machine.NewCopy, machine.NewSSH, machine.NewConsole, machine.NewInventory,
 		cluster.NewProvider, cluster.NewAgents, cluster.NewAudit,
 	} {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	manifest "github.com/provisionr/provisionr/internal/spec"
 	"github.com/provisionr/provisionr/server/provider/host"
 	"github.com/provisionr/provisionr/server/provider/host/network"
 )
@@ -43,7 +45,7 @@ func Init(args []string) int {
 // mountRoot mounts the overlay on stageRoot. The directories are opened first, because the stage mount may hide them.
 func mountRoot(spec Spec) error {
 	var paths []string
-	for _, path := range []string{spec.Lower, Upper(spec.Dir), Work(spec.Dir), cmp.Or(spec.Image.Dir, spec.Lower)} {
+	for _, path := range []string{spec.Lower, Upper(spec.Dir), Work(spec.Dir), cmp.Or(spec.Image.Dir, spec.Lower), cmp.Or(spec.Backups, spec.Lower)} {
 		fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return fmt.Errorf("cannot open %s: %w", path, err)
@@ -63,13 +65,13 @@ func mountRoot(spec Spec) error {
 			return err
 		}
 	}
-	if err := mountLayer(Layer{Dir: paths[0]}, stageLower, spec.IDBase); err != nil {
+	if err := mountLayer(Layer{Dir: paths[0]}, stageLower, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
 		return fmt.Errorf("cannot map ids of the root file system (the file system of %s must support id-mapped mounts, "+
 			"as ext4, xfs and btrfs do): %w", spec.Lower, err)
 	}
 	layers := stageDir + stageLower
 	if spec.Image.Dir != "" {
-		if err := mountLayer(Layer{paths[3], spec.Image.IDBase}, stageImage, spec.IDBase); err != nil {
+		if err := mountLayer(Layer{paths[3], spec.Image.IDBase}, stageImage, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
 			return fmt.Errorf("cannot map ids of the image (the file system of %s must support id-mapped mounts): %w", spec.Image.Dir, err)
 		}
 		layers = stageDir + stageImage + ":" + layers
@@ -84,7 +86,30 @@ func mountRoot(spec Spec) error {
 		return fmt.Errorf("cannot mount overlay (%s must be on a file system that can be an overlay's upper one, "+
 			"as ext4, xfs and btrfs can): %w", spec.Dir, err)
 	}
+	if spec.Backups != "" {
+		// Not every file system can map ids, and most machines never need this.
+		if err := mountBackups(paths[4], spec.IDBase); err != nil {
+			fmt.Fprintf(os.Stderr, "cannot mount %s, so backups stay on the machine: %v\n", spec.Backups, err)
+		}
+	}
 	return placeExecutable(exe)
+}
+
+// mountBackups follows no link of the machine out of its root.
+func mountBackups(dir string, base int) error {
+	root, err := os.OpenRoot(stageDir + stageRoot)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	name := manifest.LocalRepository[1:]
+	if err := cmp.Or(root.MkdirAll(name, 0o700), root.Lchown(name, base, base)); err != nil {
+		return err
+	}
+	if own, err := fs.ReadDir(root.FS(), name); err != nil || len(own) > 0 {
+		return cmp.Or(err, errors.New("it would hide the machine's own files"))
+	}
+	return mountLayer(Layer{Dir: dir}, stageRoot+manifest.LocalRepository, base, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
 // openExecutable opens this binary by its path where that still leads to it: /proc/self/exe is on a mount of the server's
@@ -129,7 +154,7 @@ func placeExecutable(exe *os.File) error {
 }
 
 // mountLayer mounts a shared layer in the stage, with its ids shifted to the machine's (mount_setattr(2), Linux 5.19 for overlays).
-func mountLayer(layer Layer, target string, base int) error {
+func mountLayer(layer Layer, target string, base int, flags uint64) error {
 	tree, err := unix.OpenTree(unix.AT_FDCWD, layer.Dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
 		return err
@@ -140,7 +165,7 @@ func mountLayer(layer Layer, target string, base int) error {
 		return err
 	}
 	defer done()
-	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP | unix.MOUNT_ATTR_RDONLY, Userns_fd: uint64(users.Fd())}
+	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP | flags, Userns_fd: uint64(users.Fd())}
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &attr); err != nil {
 		return err
 	}

@@ -20,6 +20,8 @@ type Spec struct {
 	Dir   string
 	// Image, if it has a directory, lies between Lower and the machine's own layer.
 	Image Layer
+	// Backups, if set, is the directory of the host that the machine has as its default repository.
+	Backups string
 	// IDBase is the host's user and group id of root inside.
 	IDBase int
 	// Group is the machine's cgroup2 directory. Its child Payload has the machine's processes, and is the root of the machine's

@@ -70,6 +70,11 @@ Flags go before the targets.`,
 	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.BeforeCommand, Then: 1}.Bind(o, cmd)
 }
 
+// Exec runs a command on machines for another command, as `exec` does.
+func Exec(ctx context.Context, c *session.Client, s render.Streams, selector string, command []string, timeout time.Duration) error {
+	return runExec(ctx, c, s, execFlags{timeout: timeout}, selector, command)
+}
+
 // remoteCommand is what follows the first argument, with or without a "--" between them.
 func remoteCommand(args []string) []string {
 	if len(args) > 1 && args[1] == "--" {

@@ -117,6 +117,9 @@ Follow it with "provisionr rollout status".`,
 				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
 			}
 		}
+		if !yes && !cancel {
+			preview.Backups(ctx, c, o.Streams.Err, names)
+		}
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
 		return session.Confirm(ctx, o.Streams, yes || cancel, question)
 	}

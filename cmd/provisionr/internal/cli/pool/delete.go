@@ -221,6 +221,7 @@ func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error
 	var approved []string
 	if !d.yes {
 		var err error
+		preview.Backups(ctx, c, d.streams.Err, namesOf([]doomed{item}, "machine"))
 		question := fmt.Sprintf(deletables[rank(item.kind)].question, item.name)
 		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
 			return err
@@ -248,6 +249,7 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 			fmt.Fprintln(d.streams.Err, strings.TrimSuffix("delete "+target.Describe(target.Kind(k.kind), names)+", "+k.loss, ", "))
 		}
 	}
+	preview.Backups(ctx, c, d.streams.Err, namesOf(all, "machine"))
 	freed := func(kind, name string) bool { return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 }
 	question := "delete " + render.Counted(len(all), "object") + "?"
 	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)

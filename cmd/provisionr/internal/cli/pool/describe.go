@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -132,6 +133,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	for _, line := range p.GetStatus().GetOutlook() {
 		d.Field("outlook", line)
 	}
+	d.Field("backups", findings.Backups(p.GetStatus().GetBackups(), time.Now()))
 	for _, line := range p.GetStatus().GetBaking() {
 		d.Field("image", line)
 	}

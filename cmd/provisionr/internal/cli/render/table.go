@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/provisionr/provisionr/internal/findings"
 )
 
 // Cell is a text in a colour.
@@ -106,16 +108,7 @@ func Age(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
 	}
-	switch d := max(time.Since(t.AsTime()), 0); {
-	case d < 2*time.Minute:
-		return d.Truncate(time.Second).String()
-	case d < 2*time.Hour:
-		return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
-	case d < 48*time.Hour:
-		return strings.TrimSuffix(d.Truncate(time.Hour).String(), "0m0s")
-	default:
-		return Decimal(uint64(d/(24*time.Hour))) + "d"
-	}
+	return findings.Span(time.Since(t.AsTime()))
 }
 
 // OrDash returns "-" for an empty text.

@@ -47,6 +47,7 @@ type poolLine struct {
 	Ready    uint32 `json:"ready"`
 	UpToDate uint32 `json:"upToDate"`
 	Message  string `json:"message,omitempty"`
+	Backups  string `json:"backups,omitempty"`
 }
 
 func (s survey) report(now time.Time) report {
@@ -73,6 +74,7 @@ func (s survey) report(now time.Time) report {
 		r.Pools = append(r.Pools, poolLine{
 			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
 			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
+			Backups: findings.Backups(status.GetBackups(), now),
 		})
 	}
 	for _, run := range s.cluster.Runs {

@@ -120,4 +120,13 @@ func (s screen) pools(pools []poolLine) {
 			fmt.Fprintln(s, "  "+line)
 		}
 	})
+	backedUp := slices.DeleteFunc(slices.Clone(pools), func(p poolLine) bool { return p.Backups == "" })
+	if len(backedUp) == 0 {
+		return
+	}
+	s.section("Backups", len(backedUp), maxPools, func(n int) {
+		for _, p := range backedUp[:n] {
+			fmt.Fprintf(s, "  %s: %s\n", p.Name, p.Backups)
+		}
+	})
 }

@@ -76,3 +76,12 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 	flags.BoolVar(&f.cancel, "cancel-on-signal", false, "cancel the run if this command is interrupted")
 	return cmd
 }
+
+// Run starts a workflow for another command, and follows it as `workflow run` does.
+func Run(ctx context.Context, c *session.Client, s render.Streams, name string, parameters map[string]string) error {
+	r, err := c.Workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: name, Key: session.RequestID(), Parameters: parameters})
+	if err != nil {
+		return err
+	}
+	return followFlags{}.followRun(ctx, c, s, r.GetRun().GetMetadata().GetName())
+}

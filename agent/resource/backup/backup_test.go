@@ -1,0 +1,89 @@
+//go:build machine
+
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/agent/host"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestFailedDumpMakesNoSnapshot(t *testing.T) {
+	r := newRig(t)
+	r.After, r.Dump = "echo >>$D/after", "{ head -c 3M /dev/urandom; echo lost the server >&2; false; } | cat"
+	r.fails("save", "the script dump failed (exit status 1): lost the server")
+	r.Dump = "true"
+	r.fails("save", "wrote nothing")
+	r.hasSnapshots(0)
+	r.prints("wc -l <after", "2")
+}
+
+func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
+	r := newRig(t)
+	r.State.Pool.Filesystems = []*agentv1.Filesystem{{Path: r.dir}}
+	r.fails("run", "is not mounted")
+	r.State.Pool.Filesystems, r.State.Pool.Files = nil, []*agentv1.File{{Path: r.dir + "/data/f"}}
+	r.sh("mkdir data/empty data/lost+found; touch data/lost+found/1")
+	r.fails("save", "has no data")
+	r.hasSnapshots(0)
+}
+
+func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
+	r := newRig(t)
+	r.StartFrom, r.Repository = "other", "/proc/none"
+	first := r.boot()
+	r.sh("rm data/f")
+	if left := first + r.boot(); left != "" {
+		t.Error(left)
+	}
+}
+
+func TestLargePoolsStartApart(t *testing.T) {
+	r, starts := newRig(t), map[time.Duration]int{}
+	r.Spread = durationpb.New(time.Hour)
+	for i := range uint32(10000) {
+		r.State.Machine.Index = i + 1
+		if starts[r.delay()]++; starts[r.delay()] > 9 || r.delay() >= time.Hour {
+			t.Fatalf("%d machines start after %s", starts[r.delay()], r.delay())
+		}
+	}
+}
+
+func TestFailedBackupStartsNothingThatWasDown(t *testing.T) {
+	r := newRig(t)
+	r.Stop = r.Services
+	r.units.Set("db.service", host.Unit{Load: "loaded", Active: "inactive"})
+	r.sh("rm data/f")
+	if r.fails("save", "has no data"); len(r.units.Log()) > 0 {
+		t.Error(r.units.Log())
+	}
+}
+
+func TestSlotThatHadABackupDoesNotStartEmpty(t *testing.T) {
+	r := newRig(t)
+	r.sh("rm data/f")
+	r.StartFrom, r.State.Machine.HadBackup = "db", true
+	if r.boot() == "" {
+		t.Error("the services may start")
+	}
+}
+
+func TestMovedSlotStartsFromItsCopyOrElseItsBackup(t *testing.T) {
+	for _, copied := range []bool{true, false} {
+		r := newRig(t)
+		r.sh("rm data/f")
+		r.StartFrom, r.Standby = "db", true
+		if r.boot(); copied {
+			r.State.Machine.Copy = &agentv1.Copy{Paths: []string{r.dir}}
+			r.boot()
+		}
+		r.sh("echo of the copy or a package >data/f")
+		if r.Standby, r.State.Machine.Copy = false, nil; r.awaits() == copied {
+			t.Errorf("copied: %v; restores: %v", copied, r.awaits())
+		}
+	}
+}

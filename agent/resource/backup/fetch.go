@@ -1,0 +1,133 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+// fetch puts a snapshot beside the data that it is to replace, unless it is there.
+func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
+	switch was, err := j.journal(); {
+	case err != nil:
+		return nil, err
+	case j.State.Pool.GetAudit():
+		return nil, errors.New("in the mode audit, the agent would not start the services again: apply mode: enforce first")
+	case was.Stage > fetching && (id == latest || strings.HasPrefix(id, was.Snapshot.ID)):
+		return was, nil
+	case was.Stage > fetched:
+		return nil, fmt.Errorf("the restore of snapshot %s has to end first", was.Snapshot.ID)
+	}
+	all, err := j.candidates(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := j.pick(all, id)
+	if s.ID == "" {
+		return nil, fmt.Errorf("%w %s: see `provisionr backup list %s`", errNoSnapshot, id, j.original().Machine.Name)
+	}
+	n, err := j.newJournal(s)
+	if err := cmp.Or(err, j.discard()); err != nil {
+		return nil, err
+	}
+	j.say("fetching snapshot %s of %s, from %s", s.ID, s.Hostname, s.Time.UTC().Format(time.RFC3339))
+	if err := j.download(ctx, n); err != nil {
+		return nil, cmp.Or(fmt.Errorf("cannot fetch snapshot %s, so nothing was replaced: %w", s.ID, err), j.discard())
+	}
+	return n, j.advance(n, fetched)
+}
+
+// fetchAnew begins a restore. What an abandoned one has fetched may no longer be the latest.
+func (j *Job) fetchAnew(ctx context.Context, id string) error {
+	if err := j.discard(); err != nil {
+		return err
+	}
+	_, err := j.fetch(ctx, id)
+	return err
+}
+
+var errNoSnapshot = errors.New("the repository has no snapshot")
+
+func (j *Job) newJournal(s snapshot) (*journal, error) {
+	n := &journal{Snapshot: s, Services: j.want().Services}
+	name := workPrefix + time.Now().UTC().Format("20060102-150405.000")
+	for i, path := range j.want().Paths {
+		if !n.isDump() && !slices.ContainsFunc(s.Paths, func(saved string) bool { return within(path, saved) }) {
+			if j.want().DrillOf != "" {
+				return nil, fmt.Errorf("snapshot %s does not have %s", s.ID, path)
+			}
+			j.say("%s stays as it is: the snapshot does not have it", path)
+			continue
+		}
+		if err := j.checkReplaceable(path); err != nil {
+			return nil, err
+		}
+		n.Places = append(n.Places, place{path, filepath.Join(workParent(path), fmt.Sprint(name, "-", i+1))})
+	}
+	if n.isDump() && n.Places == nil {
+		n.Places = []place{{Work: filepath.Join(j.Host.Root, "/var/backups", name)}}
+	}
+	if n.Places == nil || n.isDump() && j.want().Load == "" {
+		return nil, fmt.Errorf("snapshot %s has %s, which backups.paths and load no longer fit", s.ID, strings.Join(s.Paths, ", "))
+	}
+	return n, nil
+}
+
+func (j *Job) download(ctx context.Context, n *journal) error {
+	r, err := j.repository(ctx)
+	if err := cmp.Or(err, j.advance(n, fetching)); err != nil {
+		return err
+	}
+	for i, p := range n.Places {
+		err := cmp.Or(os.MkdirAll(filepath.Dir(p.Work), 0o755), os.Mkdir(p.Work, 0o700))
+		// Without a lock, a repository that is full or may only be read will do.
+		args := []string{"restore", n.Snapshot.ID, "--no-lock", "--verify", "--target=" + p.fetched("")}
+		switch {
+		case err != nil:
+		case !n.isDump():
+			for _, path := range append(j.accountFiles(), p.Path) {
+				args = append(args, "--include="+path)
+			}
+			if err = r.run(ctx, nil, j.Out, args...); err == nil {
+				err = j.renumber(p)
+			}
+		case i == 0:
+			err = r.run(ctx, nil, j.Out, args...)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// discard removes a snapshot that was fetched and has replaced nothing.
+func (j *Job) discard() error {
+	n, err := j.journal()
+	if err != nil || n.Stage > fetched {
+		return err
+	}
+	return j.close(n)
+}
+
+// close ends a restore. What was set aside stays.
+func (j *Job) close(n *journal) error {
+	for _, p := range n.Places {
+		for _, name := range []string{p.fetched(""), p.marker(), p.rejected()} {
+			if err := os.RemoveAll(name); err != nil {
+				return err
+			}
+		}
+		_, _ = syscall.Rmdir(p.aside()), syscall.Rmdir(p.Work) // They fail unless the directories are empty.
+	}
+	return conffile.Remove(j.Host, journalPath)
+}

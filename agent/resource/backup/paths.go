@@ -1,0 +1,97 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/fstab"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+
+// mountPoints returns those in a table like fstab(5), apart from the root.
+func mountPoints(table string) (all []string) {
+	content, _ := os.ReadFile(table) // A container has no fstab.
+	for _, e := range fstab.Parse(string(content)) {
+		if filepath.IsAbs(e.Target) && e.Target != "/" {
+			all = append(all, filepath.Clean(e.Target))
+		}
+	}
+	return all
+}
+
+func mounted() []string { return mountPoints("/proc/self/mounts") }
+
+// onMount reports whether a path is outside the root file system.
+func onMount(path string) bool {
+	return slices.ContainsFunc(mounted(), func(dir string) bool { return within(resolved(path), dir) })
+}
+
+// resolved returns a path without links, as far as it exists.
+func resolved(path string) string {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		return real
+	}
+	return path
+}
+
+// checkMounted fails if a file system is missing that the pool or fstab puts above or below a path.
+func (j *Job) checkMounted(path string) error {
+	wanted := mountPoints(filepath.Join(j.Host.Root, "/etc/fstab"))
+	for _, f := range j.State.Pool.GetFilesystems() {
+		wanted = append(wanted, f.Path)
+	}
+	for _, dir := range wanted {
+		if (within(path, dir) || within(dir, path)) && !slices.Contains(mounted(), resolved(dir)) {
+			return fmt.Errorf("%s is not mounted", dir)
+		}
+	}
+	return nil
+}
+
+// checkReplaceable fails if a restore could not move a path.
+func (j *Job) checkReplaceable(path string) error {
+	if target, err := os.Readlink(path); err == nil {
+		return fmt.Errorf("%s is a link: name %s in backups.paths", path, target)
+	}
+	for _, dir := range mounted() {
+		if strings.HasPrefix(dir, resolved(path)+"/") {
+			return fmt.Errorf("%s has the file system %s in it: name that, and what is beside it, in backups.paths", path, dir)
+		}
+	}
+	return j.checkMounted(path)
+}
+
+// checkSource fails if a snapshot of a path would be worthless, and so must not take the place of older ones.
+func (j *Job) checkSource(path string) error {
+	err := j.checkReplaceable(path)
+	if err == nil && !j.hasData(path) {
+		err = fmt.Errorf("%s has no data", path)
+	}
+	return because("no snapshot was made", err)
+}
+
+// notData reports whether an entry of a directory belongs to the file system or to a restore.
+func notData(name string) bool { return name == "lost+found" || strings.HasPrefix(name, workPrefix) }
+
+// hasData reports whether a path has a file that the pool has not written. What cannot be read counts as data.
+func (j *Job) hasData(path string) bool {
+	return nil != filepath.WalkDir(resolved(path), func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return err
+		case d.IsDir() && notData(d.Name()):
+			return fs.SkipDir
+		case d.Type().IsRegular() && !slices.ContainsFunc(j.State.Pool.GetFiles(), func(f *agentv1.File) bool { return f.Path == name && !f.IfMissing }):
+			return fs.ErrExist
+		}
+		return nil
+	})
+}

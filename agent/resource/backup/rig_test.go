@@ -1,0 +1,119 @@
+//go:build machine
+
+package backup
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// rig is a machine with real restic, whose data is the file data/f. Scripts find its directory in $D.
+type rig struct {
+	*Job
+	*agentv1.Backups
+	t     *testing.T
+	dir   string
+	units *hosttest.Units
+}
+
+type password string
+
+func (p password) Secret(context.Context, string) ([]byte, error) { return []byte(p), nil }
+
+func newRig(t *testing.T) *rig {
+	r := &rig{t: t, dir: t.TempDir()}
+	r.Backups = &agentv1.Backups{
+		Paths: []string{r.dir + "/data"}, Repository: r.dir + "/repo", Secret: "s", Environment: map[string]string{"D": r.dir}, Uid: "u1",
+		Keep: map[string]uint32{"last": 1}, MaxAge: durationpb.New(time.Hour), Timeout: durationpb.New(time.Minute), Services: []string{"db.service"},
+	}
+	h, _, units := hosttest.New(t)
+	r.units, r.Job = units, &Job{Host: &h, Out: io.Discard, State: &desired.State{
+		Machine: &agentv1.MachineComponent{Name: "db-1", Pool: "db", Index: 1}, Pool: &agentv1.PoolComponent{Backups: r.Backups}, Secrets: password("right"),
+	}}
+	units.Set("db.service", host.Unit{Load: "loaded", Active: "active", File: "enabled"})
+	hosttest.Write(t, h, "/etc/passwd", "db:x:101:101::/:/bin/sh\n")
+	hosttest.Write(t, h, "/etc/group", "db:x:101:\n")
+	r.sh("mkdir data; echo saved >data/f")
+	return r
+}
+
+func (r *rig) sh(script string) string {
+	r.t.Helper()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir = r.dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		r.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func (r *rig) prints(script, want string) {
+	r.t.Helper()
+	if got := r.sh(script); got != want {
+		r.t.Errorf("%s prints %q, want %q", script, got, want)
+	}
+}
+
+func (r *rig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) do(verb string) {
+	r.t.Helper()
+	r.must(r.Do(r.t.Context(), verb))
+}
+
+// fails expects an error of one line.
+func (r *rig) fails(verb, want string) {
+	r.t.Helper()
+	err := r.Do(r.t.Context(), verb)
+	if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+		r.t.Fatalf("%s: got %v, want %q", verb, err, want)
+	}
+	r.t.Log(err)
+}
+
+func (r *rig) hasSnapshots(n int) {
+	r.t.Helper()
+	if all, _ := os.ReadDir(r.Repository + "/snapshots"); len(all) != n {
+		r.t.Errorf("%d snapshots, want %d", len(all), n)
+	}
+}
+
+// replace makes it the slot's next machine.
+func (r *rig) replace() { r.must(os.RemoveAll(filepath.Join(r.Host.Root, stateDir))) }
+
+// converge applies what differs, and returns what still does.
+func (r *rig) converge(resources []converge.Resource) (left string) {
+	for _, resource := range resources {
+		if diff, _ := resource.Check(r.t.Context()); !diff.Empty() {
+			r.t.Log(resource.Apply(r.t.Context()))
+		}
+		diff, err := resource.Check(r.t.Context())
+		r.must(err)
+		left += diff.Text
+	}
+	return left
+}
+
+func (r *rig) boot() string {
+	return r.converge(newSurvey(r.State, r.Host)) + r.converge(newRestorer(r.State, r.Host))
+}

@@ -1,0 +1,127 @@
+//go:build machine && long
+
+package backup
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/e2e/support/porttest"
+)
+
+// mount puts a small file system on a directory until the test ends.
+func (r *rig) mount(dir string) {
+	r.sh("mkdir -p " + dir + "; mount -t tmpfs -o size=2m,mode=700 none " + dir)
+	r.t.Cleanup(func() { r.sh("umount " + dir) })
+}
+
+func TestDumpThatIsCutOffMakesNoSnapshot(t *testing.T) {
+	r := newRig(t)
+	r.do("save")
+	r.Dump, r.Timeout = "echo half; sleep infinity", durationpb.New(10*time.Second)
+	r.fails("save", "backups.timeout")
+	r.hasSnapshots(1)
+}
+
+func TestWrongPasswordStopsNoService(t *testing.T) {
+	r := newRig(t)
+	r.do("save")
+	r.Stop, r.State.Secrets = r.Services, password("wrong")
+	r.fails("run", "the password is wrong")
+	if log := r.units.Log(); len(log) > 0 || r.Report().Snapshot == "" || r.Report().Error == "" {
+		t.Errorf("units: %q; report: %v", log, r.Report())
+	}
+}
+
+func TestUnreachableRepositoryIsNotEmpty(t *testing.T) {
+	r := newRig(t)
+	r.Repository, r.Creates, r.StartFrom = fmt.Sprint("rest:http://127.0.0.1:", porttest.Reserve(t)), true, "db"
+	r.fails("run", "connection refused")
+	if r.sh("rm data/f"); r.boot() == "" {
+		t.Error("the services may start without data")
+	}
+}
+
+func TestFullRepositoryLosesNothing(t *testing.T) {
+	r := newRig(t)
+	r.mount("repo")
+	r.do("run")
+	r.sh("head -c 4M /dev/urandom >data/f")
+	r.Stop = r.Services
+	r.fails("run", "the repository is full")
+	if log := strings.Join(r.units.Log(), ", "); log != "stop db.service, start db.service" {
+		t.Error(log)
+	}
+	r.sh("cat /dev/zero >repo/rest || true")
+	r.do("restore")
+	r.prints("cat data/f", "saved")
+}
+
+func TestLostRepositoryIsNotMadeAgain(t *testing.T) {
+	r := newRig(t)
+	r.do("save")
+	r.sh("rm -r repo")
+	if r.fails("run", "the repository is gone"); r.Report().Time != nil {
+		t.Error("its snapshot still counts")
+	}
+}
+
+func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
+	r := newRig(t)
+	r.do("save")
+	r.Paths = append(r.Paths, "/proc/self/mem") // Reading it is an I/O error.
+	for _, r.Keep = range []map[string]uint32{r.Keep, nil} {
+		r.fails("run", "was withdrawn")
+		if all, err := r.candidates(t.Context()); len(all) != 1 || all[0].ID != r.Report().Snapshot {
+			t.Errorf("got %v, %v", all, err)
+		}
+	}
+}
+
+func TestOnlyOwnSnapshotsAgeOut(t *testing.T) {
+	r := newRig(t)
+	r.do("run")
+	r.Uid = "u2"
+	r.do("run")
+	r.do("run")
+	r.hasSnapshots(2)
+	r.Keep = nil
+	r.do("run")
+	r.hasSnapshots(3)
+}
+
+func TestOneMachinePrunes(t *testing.T) {
+	r := newRig(t)
+	for _, slot := range []string{"db-1", "db-2", "web-1"} {
+		r.replace()
+		pool, _, _ := strings.Cut(slot, "-")
+		r.State.Machine.Name, r.State.Machine.Pool, r.Uid = slot, pool, pool
+		if r.do("run"); r.record().Pruned.IsZero() == (slot == "db-1") {
+			t.Errorf("%s has pruned at %s", slot, r.record().Pruned)
+		}
+	}
+}
+
+func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
+	r := newRig(t)
+	r.do("save")
+	r.do("save")
+	repo, err := r.repository(t.Context())
+	r.must(err)
+	other := command(t.Context(), repo.env, "restic", "backup", "--stdin")
+	input, _ := other.StdinPipe()
+	r.must(other.Start())
+	_, err = input.Write(make([]byte, 1<<20)) // It reads once it has its lock.
+	r.must(err)
+	r.Timeout = durationpb.New(15 * time.Second)
+	r.fails("prune", "cannot remove old snapshots")
+	r.hasSnapshots(2)
+	_, _ = other.Process.Kill(), other.Wait()
+	r.Timeout = durationpb.New(time.Minute)
+	r.do("prune")
+	r.hasSnapshots(1)
+}

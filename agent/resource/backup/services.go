@@ -1,0 +1,82 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/agent/resource/internal/writers"
+	"github.com/provisionr/provisionr/internal/times"
+)
+
+// quietWithin is how long files may stay open after their services have stopped. The parts of a unit stop after it.
+const quietWithin = 2 * time.Minute
+
+// running returns the units that are not known to be down.
+func (j *Job) running(ctx context.Context, units []string) []string {
+	return slices.DeleteFunc(slices.Clone(units), func(name string) bool {
+		u, err := j.Host.Units.Unit(ctx, name)
+		return err == nil && !u.Runs() && !u.Changing()
+	})
+}
+
+// stop stops units, and waits until nothing writes to the paths.
+func (j *Job) stop(ctx context.Context, units []string) error {
+	for _, name := range slices.Backward(j.running(ctx, units)) {
+		j.say("stopping %s", name)
+		if err := j.Host.Units.Stop(ctx, name); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, quietWithin)
+	defer cancel()
+	for {
+		if err := j.checkQuiet(); err == nil || !times.Sleep(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+func (j *Job) checkQuiet() error {
+	for _, path := range j.want().Paths {
+		for file, writer := range writers.Of(j.Host, path) {
+			return fmt.Errorf("%s still writes to %s: end it, or list it in services and any backups.stop", writer, filepath.Join(path, file))
+		}
+	}
+	return nil
+}
+
+// start tries to start all units, and returns the first failure.
+func (j *Job) start(ctx context.Context, units []string) (err error) {
+	for _, name := range units {
+		j.say("starting %s", name)
+		err = cmp.Or(err, j.Host.Units.Start(ctx, name))
+	}
+	return err
+}
+
+// sameBoot exists in a boot in which a restore has run.
+const sameBoot = "/run/provisionr-agent/restoring"
+
+func barFile(unit string) string { return systemdunit.Dir + unit + ".d/provisionr-restore.conf" }
+
+// bar keeps units from starting after a reboot, whatever asks for them. The script load can still start them.
+func (j *Job) bar(units []string) error {
+	err := conffile.Apply(j.Host, &conffile.File{Path: sameBoot})
+	for _, unit := range units {
+		err = cmp.Or(err, conffile.Apply(j.Host, &conffile.File{Path: barFile(unit), Content: []byte("[Unit]\nConditionPathExists=" + sameBoot + "\n")}))
+	}
+	return err
+}
+
+func (j *Job) unbar(ctx context.Context, units []string) (err error) {
+	for _, unit := range units {
+		err = cmp.Or(err, conffile.Remove(j.Host, barFile(unit)))
+	}
+	return cmp.Or(err, j.Host.Units.DaemonReload(context.WithoutCancel(ctx)))
+}

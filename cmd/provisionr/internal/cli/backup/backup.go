@@ -1,0 +1,83 @@
+// Package backup has the commands for the backups of pools' data.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/machine"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// New returns the command `backup`.
+func New(o *session.Options) *cobra.Command {
+	c := session.Group("backup", "Back up, restore and drill the data of pools", newRun(o), newList(o), newRestore(o), newDrill(o), newRestic(o))
+	c.Long = `Back up, restore and drill the data of pools, as their field backups says. These are runs of workflows, which go on
+after Ctrl-C. For the state of the cluster itself, see "provisionr cluster snapshot".`
+	return c
+}
+
+// backupsOf returns the settings of a pool that has backups.
+func backupsOf(ctx context.Context, c *session.Client, name string) (*provisionrv1.Backups, error) {
+	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
+	if err == nil && !spec.BackedUp(pool.GetSpec()) {
+		err = errs.New(errs.Conflict, "pool %s has no backups", name).WithHint("see `provisionr explain pool.spec.backups`")
+	}
+	return pool.GetSpec().GetBackups(), err
+}
+
+func run(ctx context.Context, o *session.Options, c *session.Client, pool, verb string, parameters map[string]string) error {
+	if _, err := backupsOf(ctx, c, pool); err != nil {
+		return err
+	}
+	return workflow.Run(ctx, c, o.Streams, spec.BackupWorkflow(pool, verb), parameters)
+}
+
+func newRun(o *session.Options) *cobra.Command {
+	return target.Verb{Kind: target.Pool, Takes: target.Each}.Bind(o, &cobra.Command{
+		Use: "run POOL...", Short: "Back up a pool now", Example: "  provisionr backup run db",
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return run(ctx, o, c, args[0], "save", nil)
+		}),
+	})
+}
+
+func newDrill(o *session.Options) *cobra.Command {
+	var slot, snapshot string
+	cmd := &cobra.Command{
+		Use: "drill POOL...", Short: "Prove that a backup can be restored, on a temporary machine",
+		Long: `Launch a temporary machine like those of the pool, restore a snapshot onto it, start the services, run
+backups.drill.check, and delete the machine. It has none of the pool's names, cannot reach its machines, and makes no backup.`,
+		Example:           "  provisionr backup drill db\n  provisionr backup drill db --slot db-2 --snapshot 4f2a91c0",
+		ValidArgsFunction: object.CompleteNames(o, "pools"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return run(ctx, o, c, args[0], "drill", map[string]string{"of": cmp.Or(slot, args[0]), "snapshot": snapshot})
+		}),
+	}
+	cmd.Flags().StringVar(&slot, "slot", "", "the slot whose backup is restored (default: each in turn)")
+	cmd.Flags().StringVar(&snapshot, "snapshot", latest, snapshotUsage)
+	return target.Verb{Kind: target.Pool, Takes: target.Each}.Bind(o, cmd)
+}
+
+func newRestic(o *session.Options) *cobra.Command {
+	first := func(context.Context, *target.Resolver, []string) (int, error) { return 1, nil }
+	return target.Verb{Kind: target.Machine, Takes: target.One, Count: first, Then: 1}.Bind(o, &cobra.Command{
+		Use: "restic MACHINE -- ARGUMENT...", Short: "Run restic on a machine, with its pool's repository, for up to an hour",
+		Example: `  provisionr backup restic db-1 -- check --read-data
+  provisionr backup restic db-1 -- restore 4f2a91c0 --include /srv/app/one-file --target /tmp/found`,
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			return machine.Exec(ctx, c, o.Streams, args[0], append(spec.BackupCommand("restic"), args[1:]...), time.Hour)
+		}),
+	})
+}

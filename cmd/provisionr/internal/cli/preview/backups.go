@@ -1,0 +1,26 @@
+package preview
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Backups says how old the backups are of machines that are about to lose their data. The request that follows reports any error.
+func Backups(ctx context.Context, c *session.Client, w io.Writer, machines []string) {
+	seen := map[string]bool{"": true}
+	for _, name := range machines {
+		m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+		if pool := m.GetSpec().GetPool(); !seen[pool] {
+			seen[pool] = true
+			if p, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: pool}); p.GetStatus().GetBackups() != nil {
+				fmt.Fprintf(w, "pool %s: %s\n", pool, findings.Backups(p.Status.Backups, time.Now()))
+			}
+		}
+	}
+}

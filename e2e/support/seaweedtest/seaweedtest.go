@@ -1,0 +1,46 @@
+// Package seaweedtest runs SeaweedFS, an S3 server that checks signatures.
+package seaweedtest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/porttest"
+)
+
+// Start returns the address of a server on loopback. Its administrator is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+func Start(t testing.TB, env ...string) string {
+	dir, port := t.TempDir(), porttest.Reserve(t)
+	cmd := exec.CommandContext(t.Context(), "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
+		"-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock",
+		"-s3", fmt.Sprint("-s3.port=", port), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
+	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
+		cmd.Args = append(cmd.Args, fmt.Sprintf("-%s=%d", flag, porttest.Reserve(t)))
+	}
+	log, err := os.Create(filepath.Join(dir, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd.Dir, cmd.Stderr, cmd.Env = dir, log, append(os.Environ(), env...)
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("%v; install SeaweedFS 4.18, for example from conda-forge", err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+	address := fmt.Sprint("127.0.0.1:", port)
+	for deadline := time.Now().Add(2 * time.Minute); ; <-time.After(200 * time.Millisecond) {
+		if r, err := http.Get("http://" + address + "/status"); err == nil {
+			r.Body.Close()
+			return address
+		} else if time.Now().After(deadline) {
+			said, _ := os.ReadFile(log.Name())
+			t.Fatalf("%v\n%s", err, said)
+		}
+	}
+}

@@ -1,0 +1,42 @@
+package findings
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// Span formats an age, such as 5s, 3m, 2h or 4d.
+func Span(d time.Duration) string {
+	switch d = max(d, 0); {
+	case d < 2*time.Minute:
+		return d.Truncate(time.Second).String()
+	case d < 2*time.Hour:
+		return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
+	case d < 48*time.Hour:
+		return strings.TrimSuffix(d.Truncate(time.Hour).String(), "0m0s")
+	}
+	return fmt.Sprintf("%dd", d/(24*time.Hour))
+}
+
+// Backups sums up a pool's backups in a line, which is empty for nil.
+func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
+	if s == nil {
+		return ""
+	}
+	saved, restored := "last backed up "+Span(now.Sub(s.Oldest.AsTime()))+" ago", "no drill has proven a restore"
+	if s.Oldest == nil {
+		saved = "no backup yet"
+	} else if s.Without > 0 {
+		saved += fmt.Sprintf(", but %d of %d slots never", s.Without, s.Slots)
+	}
+	if s.Restored != nil {
+		restored = fmt.Sprintf("last restored successfully %s ago, in %s", Span(now.Sub(s.Restored.AsTime())), Span(s.Took.AsDuration()))
+	}
+	if s.FailedDrill != "" {
+		restored += "; a drill has failed, in run " + s.FailedDrill
+	}
+	return saved + "; " + restored
+}

@@ -1,0 +1,54 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	"github.com/provisionr/provisionr/internal/text"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+)
+
+const (
+	listingTimeout = 2 * time.Minute
+	// maxListing bounds a machine's answer, which has about 100 bytes for each snapshot.
+	maxListing = 4 << 20
+)
+
+// ListSnapshots asks the machine, since servers need not reach the repository.
+func (s *machineService) ListSnapshots(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.ListSnapshotsResponse, error) {
+	m, err := s.find(ctx, req.Consistency, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
+	if s.State.Read().PoolOf(m).GetSpec().GetBackups() == nil {
+		return nil, errs.New(errs.Conflict, "%s has no backups", slot).WithHint("see `provisionr explain pool.spec.backups`")
+	}
+	release, err := s.commands.Take(auth.FromContext(ctx).Who() + " on machine " + id)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout+execGrace)
+	defer cancel()
+	var listing, problem []byte
+	order := &provisionrv1.ExecRequest{Selector: id, Command: spec.BackupCommand("list"), Timeout: durationpb.New(listingTimeout)}
+	err = s.Agents.Exec(ctx, id, slot, order, func(r *provisionrv1.ExecResponse) error {
+		listing, problem = append(listing, r.GetStdout()...), append(append(problem, r.GetStderr()...), r.GetError()...)
+		if len(listing)+len(problem) > maxListing {
+			return errs.New(errs.Exhausted, "%s has too many snapshots to list", slot).WithHint("use `provisionr backup restic %s -- snapshots`", slot)
+		}
+		return nil
+	})
+	out := &provisionrv1.ListSnapshotsResponse{}
+	if err == nil && (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(listing, out) != nil {
+		err = errs.New(errs.Conflict, "%s: %s", slot, text.LastLine(validTail(string(problem), 4096)))
+	}
+	return out, err
+}

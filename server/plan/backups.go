@@ -1,0 +1,73 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// describeBackups says what a pool's backups have of the data that it loses, and what a new repository is worth.
+func (r *Plan) describeBackups(c *provisionrv1.Change) {
+	if c.Kind != "Pool" {
+		return
+	}
+	var slots []string
+	for _, loss := range r.Losses {
+		if loss.Pool == c.Name && (loss.Kind == MachineDeleted || loss.Kind == MachineReplaced) {
+			slots = append(slots, loss.Subject)
+		}
+	}
+	before, after := r.Before.Pool(c.Name), r.After.Pool(c.Name)
+	c.Warnings = append(c.Warnings, poolview.BackupAges(r.Before, before, r.Now, distinct(slots)...)...)
+	if poolview.OnOwnDisk(r.After, after) && !poolview.OnOwnDisk(r.Before, before) {
+		c.Warnings = append(c.Warnings, "backups go to a directory: unless that is shared, they are lost with their machine, and drills fail; "+
+			"set backups.repository")
+	}
+	if b := after.GetSpec().GetBackups(); before == nil && b.GetStartFrom() != "" && b.OncePer == "pool" && after.Spec.Size > 1 {
+		c.Warnings = append(c.Warnings, "only the first slot starts from a backup: if the empty ones could outvote it, begin with size 1")
+	}
+}
+
+// backups lists what is no longer saved or kept. Either may be nil.
+func (l *listing) backups(was, is *provisionrv1.Backups) {
+	if was == nil || is == nil {
+		return
+	}
+	l.some("no longer backed up:", slices.Concat(missing(was.Paths, is.Paths, itself), missing(is.Exclude, was.Exclude, itself)))
+	if is.OncePer == "pool" && was.OncePer != "pool" {
+		l.add("only the first slot is backed up")
+	}
+	before, now := spec.Kept(was.Keep), spec.Kept(is.Keep)
+	fewer := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(unit string) bool { return now[unit] >= before[unit] })
+	switch {
+	case was.Repository != is.Repository:
+		l.add("the snapshots stay in the earlier repository, where restores no longer look")
+	case is.AppendOnly:
+	case was.AppendOnly:
+		l.add("the snapshots beyond backups.keep are deleted after the next backup")
+	case len(fewer) > 0:
+		l.add("snapshots are deleted after the next backup, because backups.keep has fewer: %s", strings.Join(fewer, ", "))
+	}
+}
+
+// backupNames keeps people's workflows apart from those that the servers make for a pool.
+func backupNames(s *state.Snapshot, o *provisionrv1.Object) error {
+	owner := func(w *provisionrv1.Workflow) string { return w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation] }
+	if was := s.Workflow(o.GetWorkflow().GetMetadata().GetName()); owner(was) != "" && len(spec.Diff(state.ObjectOf(was), o)) > 0 {
+		return errs.New(errs.Conflict, "cannot change workflow %s: it follows from the backups of pool %s", spec.Name(o), owner(was)).
+			WithHint("change the pool, or give the workflow another name")
+	}
+	for _, verb := range []string{"save", "restore", "drill"} {
+		name := spec.BackupWorkflow(spec.Name(o), verb)
+		if w := s.Workflow(name); w != nil && owner(w) == "" && spec.BackedUp(o.GetPool().GetSpec()) {
+			return errs.New(errs.Conflict, "the backups of pool %s need the name of workflow %s", spec.Name(o), name).WithHint("rename that workflow")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package workflow
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// drillMachine launches the temporary machine for a slot, or for one of a pool, and waits until it is ready. It has a pool of its own.
+type drillMachine string
+
+func (d drillMachine) execute(ctx context.Context, x *executor) (out outcome) {
+	pool, err := d.pool(x.Store.Read(), x.run)
+	if err != nil {
+		return outcomeOf(err)
+	}
+	name := pool.GetMetadata().GetName()
+	x.await(ctx, func() string {
+		if s := x.Store.Read(); s.IsDrill(name) && runOfDrill(s.Pool(name)) != x.run.GetMetadata().GetUid() {
+			return "pool " + name + " of an earlier drill still exists"
+		}
+		return ""
+	})
+	if s := x.Store.Read(); s.Pool(name) != nil && !s.IsDrill(name) {
+		return outcome{problem: "the drill needs the name of pool " + name}
+	} else if s.Pool(name) == nil {
+		err = persist(ctx, func() error { return x.create(ctx, pool) })
+	}
+	if err != nil {
+		return outcomeOf(err)
+	}
+	machine := state.SlotNamed(name, 1)
+	out.output = "machine=" + machine + "\nslot=" + pool.Spec.Backups.Drill.Of
+	x.await(ctx, func() string {
+		if status := x.Store.Read().MachineNamed(machine).GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_FAILED {
+			out = outcome{problem: joinReasons(machine+" has failed", status.GetReason())}
+			return ""
+		}
+		return target{pool: name}.unready(x)
+	})
+	return out
+}
+
+// create applies a pool, unless one of its name exists.
+func (x *executor) create(ctx context.Context, pool *provisionrv1.Pool) error {
+	manifest, err := spec.Marshal(pool)
+	if err == nil {
+		_, err = x.Actor.Apply(ctx, callerOf(x.run), x.key, string(manifest), Versions{{"Pool", pool.GetMetadata().GetName()}: {}})
+	}
+	return err
+}
+
+func runOfDrill(p *provisionrv1.Pool) string {
+	return p.GetMetadata().GetAnnotations()[spec.BackupsAnnotation]
+}
+
+// drillIsOver reports whether a pool was made by a run that has ended. A person's copy of one has another name.
+func drillIsOver(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	m := p.GetMetadata()
+	if runOfDrill(p) == "" || m.GetName() != spec.DrillPool(m.GetLabels()[spec.DrillLabel]) || m.GetDeleted() != nil {
+		return false
+	}
+	for r := range s.ActiveRuns() {
+		if r.GetMetadata().GetUid() == runOfDrill(p) {
+			return false
+		}
+	}
+	return true
+}
+
+func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionrv1.Pool, error) {
+	w, slot := s.Workflow(run.GetWorkflow()), s.Slot(string(d))
+	if slots := slices.Collect(poolview.BackedUp(s, s.Pool(string(d)))); slot == nil && slots != nil {
+		slot = slots[(w.GetStatus().GetRuns()-1)%uint64(len(slots))]
+	}
+	source, holder := s.Pool(slot.GetPool()), s.Machine(slot.GetHolder())
+	source = s.PoolAt(source, state.Wanted(source, holder))
+	provider := cmp.Or(holder.GetSpec().GetProvider(), spec.Providers(source.GetSpec())[0])
+	switch {
+	case !spec.BackedUp(source.GetSpec()):
+		return nil, errs.New(errs.NotFound, "%q is no slot with backups, and has none", string(d))
+	case derived(w) && run.GetWorkflow() != spec.BackupWorkflow(slot.GetPool(), "drill"):
+		return nil, errs.New(errs.Invalid, "%s belongs to another pool: run `provisionr backup drill %s`", string(d), slot.GetPool())
+	case s.Provider(provider).GetSpec().GetStatic() != nil:
+		return nil, errs.New(errs.Unsupported, "provider %s cannot launch a temporary machine", provider)
+	}
+	return &provisionrv1.Pool{
+		ApiVersion: source.GetApiVersion(), Kind: "Pool", Spec: drillSpec(spec.At(source.GetSpec(), provider), slot.GetMetadata().GetName()),
+		Metadata: &provisionrv1.Metadata{
+			Name: spec.DrillPool(slot.GetPool()), Labels: map[string]string{spec.DrillLabel: slot.GetPool()},
+			Annotations: map[string]string{spec.BackupsAnnotation: run.GetMetadata().GetUid()},
+		},
+	}, nil
+}
+
+// drillSpec takes from a pool what makes a machine like its own. It leaves out all that names the machine, connects it, outlasts it or
+// needs its peers.
+func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
+	d := proto.CloneOf(&provisionrv1.PoolSpec{
+		Size: 1, Provider: p.Provider, Network: p.Network, Zone: p.Zone, Placement: p.Placement,
+		Os: p.Os, Hardware: p.Hardware, Image: p.Image, Bake: p.Bake, RebakeAfter: p.RebakeAfter, SkipInContainers: p.SkipInContainers,
+		Sysctl: p.Sysctl, TransparentHugePages: p.TransparentHugePages, Modules: p.Modules, Swap: p.Swap, Filesystems: p.Filesystems,
+		Timezone: p.Timezone, Locale: p.Locale, Ntp: p.Ntp, OsPolicy: p.OsPolicy, Ssh: p.Ssh, Users: p.Users, Groups: p.Groups,
+		Repositories: p.Repositories, Packages: p.Packages, Downloads: p.Downloads, Files: p.Files, Certificates: p.Certificates,
+		Variables: p.Variables, StructuredVariables: p.StructuredVariables, Services: p.Services, Commands: p.Commands, Backups: p.Backups,
+
+		Firewall: &provisionrv1.Firewall{SshFrom: []string{"self"}},
+		Safety:   &provisionrv1.Safety{BootDeadline: p.Safety.GetBootDeadline(), ConvergeDeadline: p.Safety.GetConvergeDeadline()},
+		Verify:   &provisionrv1.VerifyPolicy{Unprovable: p.Verify.GetUnprovable()},
+	})
+	d.Backups.Drill = &provisionrv1.Drill{Check: p.Backups.Drill.GetCheck(), Of: slot}
+	d.Commands = slices.DeleteFunc(d.Commands, func(c *provisionrv1.Command) bool { return len(c.After) > 0 || c.OncePer == "pool" })
+	for _, s := range d.Services {
+		s.WaitFor, s.Initialize = nil, nil
+	}
+	for _, disk := range append(d.Hardware.GetDisks(), d.Hardware.GetRootDisk()) {
+		if disk != nil {
+			disk.Keep = false
+		}
+	}
+	if len(d.Placement.GetPublicAddresses()) > 0 {
+		d.Placement.PublicAddresses, d.Placement.PublicAddress = nil, true
+	}
+	return d
+}
