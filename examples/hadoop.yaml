@@ -142,6 +142,20 @@ spec:
         WorkingDirectory=/var/lib/hadoop
         ExecStartPre=touch exclude
         ExecStart=hadoop-java org.apache.hadoop.yarn.server.resourcemanager.ResourceManager
+  # The names of files, hourly, without their blocks. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  backups:
+    paths: [/var/lib/hadoop/dfs/name]
+    exclude: [in_use.lock]
+    schedule: "@hourly"
+    maxAge: 3h
+    drill:
+      # The daemons need the master's address. This one loads the image and replays the edits at its own.
+      check: |
+        systemctl stop hadoop-namenode hadoop-resourcemanager
+        runuser -u hadoop -- hadoop-java org.apache.hadoop.hdfs.server.namenode.NameNode -fs hdfs://localhost:8020 &>/tmp/namenode.log &
+        trap 'kill $!' EXIT
+        until grep 'NameNode RPC up' /tmp/namenode.log; do kill -0 $! || { tail /tmp/namenode.log; exit 1; }; sleep 1; done
+        curl -fsS 'localhost:9870/jmx?get=Hadoop:service=NameNode,name=FSNamesystemState::FilesTotal' | grep FilesTotal
   checks: # the retries give a restarted daemon time before its rollout halts
     - name: out-of-safe-mode
       http: "http://localhost:9870/jmx?get=Hadoop:service=NameNode,name=FSNamesystemState::FSState"

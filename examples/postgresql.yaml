@@ -35,6 +35,7 @@ spec:
     - path: /etc/postgres/pg_hba.conf
       content: |
         local all         all            peer
+        local replication postgres       peer
         host  all         all        all scram-sha-256
         host  replication replicator all scram-sha-256
 
@@ -57,7 +58,7 @@ spec:
         TimeoutSec=1h
   commands:
     - name: owner # on a replacement, the package may give postgres another number than the kept disk has
-      test: "! find /srv/postgres -maxdepth 1 ! -user postgres | grep ."
+      test: "! find /srv/postgres -maxdepth 1 ! -name '.provisionr-*' ! -user postgres | grep ."
       run: chown -R postgres:postgres /srv/postgres
     - name: replicator
       after: [postgres]
@@ -68,6 +69,19 @@ spec:
         createuser --replication replicator || true
         # The first statement keeps the password out of the journal.
         echo "SET log_min_error_statement = panic; ALTER ROLE replicator PASSWORD '$(cut -d: -f5 $PGPASSFILE)'" | psql -v ON_ERROR_STOP=1
+
+  # Nightly. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  backups:
+    paths: [/srv/postgres/data]
+    user: postgres
+    dump: pg_basebackup --pgdata=- --format=tar --wal-method=fetch --checkpoint=fast
+    load: |
+      cd /srv/postgres/data
+      tar -x
+      # Begin a new timeline, so that a standby with later data refuses to follow.
+      echo "restore_command = 'false'" >>postgresql.auto.conf
+      touch recovery.signal
+    drill: {check: pg_dumpall >/dev/null}
 
   firewall:
     sshFrom: [network]

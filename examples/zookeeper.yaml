@@ -64,6 +64,12 @@ spec:
 
   aliases: [zookeeper]
 
+  # Nightly, of one server. Outside `provisionr dev`, add a repository and its secret: see docs/backups.md.
+  backups:
+    paths: [/var/lib/zookeeper/version-2]
+    oncePer: pool
+    drill: {check: "printf srvr | nc -w 2 localhost 2181 | grep 'Node count'"}
+
   # Healthy means that every server answers and exactly one leads. This is checked before and after each machine's turn.
   # Ask with printf: ZooKeeper leaves echo's newline unread and resets the connection, which sometimes loses the answer.
   checks:

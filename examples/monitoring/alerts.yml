@@ -70,12 +70,25 @@ groups:
           summary: The clock of {{ $labels.machine }} differs from its time servers.
           description: Run `provisionr verify {{ $labels.pool }}`.
       - alert: ProvisionrProofFailed
-        expr: max by (pool, machine, assumption) (provisionr_proof_failed{assumption!="clock"}) unless on (pool, machine) provisionr_hold_expiry_timestamp_seconds
+        expr: max by (pool, machine, assumption) (provisionr_proof_failed{assumption!~"clock|backup"}) unless on (pool, machine) provisionr_hold_expiry_timestamp_seconds
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The assumption {{ $labels.assumption }} does not hold on {{ $labels.machine }}.
           description: Run `provisionr verify {{ $labels.pool }}`.
+      - alert: ProvisionrDataBackupOverdue
+        expr: max by (pool) (provisionr_proof_failed{assumption="backup"} or time() - provisionr_pool_backup_timestamp_seconds > provisionr_pool_backup_max_age_seconds)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A slot of pool {{ $labels.pool }} has no backup younger than its maxAge.
+          description: Run `provisionr backup run {{ $labels.pool }}`.
+      - alert: ProvisionrDrillFailed
+        expr: max by (pool) (provisionr_pool_drill_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A drill of pool {{ $labels.pool }} has failed, so its backups may be useless.
+          description: Run `provisionr describe pool {{ $labels.pool }}`.
       - alert: ProvisionrProofsMissing
         expr: max by (pool) (provisionr_pool_proofs{result="missing"}) > 0 unless on (pool) provisionr_pool_held_down_machines > 0
         for: 15m

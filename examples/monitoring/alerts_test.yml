@@ -15,6 +15,10 @@ tests:
       - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
       - {series: 'provisionr_proof_failed{instance="s2", pool="web", machine="web-1", assumption="clock"}', values: _x30 1x30}
       - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="files"}', values: _x30 1x30}
+      - {series: 'provisionr_proof_failed{instance="s1", pool="web", machine="web-1", assumption="backup"}', values: _x30 1x30}
+      - {series: 'provisionr_pool_backup_timestamp_seconds{pool="web"}', values: 0x60}
+      - {series: 'provisionr_pool_backup_max_age_seconds{pool="web"}', values: 1800x60}
+      - {series: 'provisionr_pool_drill_failed{pool="web"}', values: 0x30 1x29}
       - {series: 'provisionr_pool_proofs{pool="web", result="missing"}', values: 15x9 0x19 15x30}
       - {series: 'provisionr_pool_failing_machines{pool="web", kind="crash_loop"}', values: 0x29 1x30}
       - {series: 'provisionr_pool_failing_machines{pool="web", kind="starting"}', values: 1x60}
@@ -38,6 +42,8 @@ tests:
         eval_time: 50m
         exp_samples:
           - {labels: '{alertname="ProvisionrNotScraped"}', value: 1}
+          - {labels: '{alertname="ProvisionrDataBackupOverdue"}', value: 1}
+          - {labels: '{alertname="ProvisionrDrillFailed"}', value: 1}
           - {labels: '{alertname="ProvisionrServerDown"}', value: 1}
           - {labels: '{alertname="ProvisionrNoLeader"}', value: 1}
           - {labels: '{alertname="ProvisionrServerCannotWrite"}', value: 1}
