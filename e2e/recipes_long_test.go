@@ -83,7 +83,7 @@ func (h *hadoop) sparkSums(driver string) {
 	h.prints(hadoopMaster, hdfs+"-cat '/user/spark/numbers/part-*' | jq -s add", "5050")
 }
 
-func recipe(t *testing.T, name string) string {
+func recipe(t testing.TB, name string) string {
 	return string(read(t, filepath.Join(repo, "examples", name+".yaml")))
 }
 
@@ -109,4 +109,9 @@ func (d *dev) applyRecipe(text string) {
 	if out, err := d.try("apply", "-f", d.manifest(text), "--yes", "--timeout", "19m"); err != nil {
 		d.t.Fatalf("%v\n%s\n%s", err, out, d.pv("events"))
 	}
+}
+
+// clusterCA returns the ca.pem of docs/api.md.
+func (d *dev) clusterCA() string {
+	return output(d.t, "jq", "-r", ".authorities[].certificate // empty", d.write("cluster.json", d.pv("cluster", "info", "-o", "json"))) + "\n"
 }

@@ -1,0 +1,189 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+// acme is a cluster with the recipe of docs/acme.md and an authority.
+type acme struct {
+	*dev
+	authority     *x509.CertPool
+	token, dnsKey string
+}
+
+func TestRecipeACME(t *testing.T) {
+	a := startACME(t)
+	a.applyIssuer()
+	a.pv(doctest.Args(t, "acme.md: wait")...)
+	a.succeeds("renew-certificate-1")
+	first := a.served()
+
+	masters := func() string {
+		return a.on("www-1", "cat /run/nginx.pid") + a.on("www-2", "cat /run/nginx.pid")
+	}
+	state := func() string {
+		return a.pv("get", "secret", "www-tls", "-o", "json") + a.on("www-1", "cat /sys/fs/cgroup/system.slice/nginx.service/cgroup.procs")
+	}
+	started, before := masters(), state()
+	a.pv("workflow", "run", "renew-certificate")
+	if a.served() != first || state() != before {
+		t.Fatalf("a run with nothing due changed\n%s\nto\n%s", before, state())
+	}
+
+	renew := doctest.Args(t, "acme.md: workflow run")
+	a.pv(renew...)
+	second := a.served()
+	if second == first || masters() != started {
+		t.Fatalf("want a new serial and no restart; got %s after %s, from processes %q after %q", second, first, masters(), started)
+	}
+
+	a.setSecret("acme-token", "no-longer-valid")
+	if out, err := a.try(renew...); err == nil || a.served() != second {
+		t.Fatalf("a run that cannot store its certificate must fail and change nothing:\n%s", out)
+	}
+	a.setSecret("acme-token", a.token)
+	out := a.pv("workflow", "run", "renew-certificate")
+	third := a.served()
+	if third == second || strings.Contains(out, "Obtaining") {
+		t.Fatalf("the next run must store that certificate without another order:\n%s", out)
+	}
+	a.leaksNothing(5)
+
+	a.replace("www", "www-2")
+	if a.served() != third {
+		t.Fatal("a new web server caused a new certificate")
+	}
+	a.replace("acme", "acme-1")
+	out = a.pv("workflow", "run", "renew-certificate")
+	fourth := a.served()
+	if fourth == third {
+		t.Fatalf("a new issuer got no certificate:\n%s", out)
+	}
+
+	a.applyIssuer("[example.com, ", "[")
+	a.succeeds("renew-certificate-7")
+	last := a.served()
+	if last == fourth {
+		t.Fatal("other domains got no certificate")
+	}
+
+	a.pv("scale", "pebble", "0", "--wait")
+	a.waitReady("pebble", 0)
+	a.applyIssuer("[example.com, ", "[", `"43 4 * * *"`, `"* * * * *", parameters: {days: "9999"}`)
+	a.awaitOutput("step issue failed", "status")
+	if a.served() != last {
+		t.Fatal("a failed renewal changed the certificate")
+	}
+}
+
+// startACME boots the authority, and web servers that have no certificate yet.
+func startACME(t *testing.T) *acme {
+	a := &acme{dev: startDev(t), authority: x509.NewCertPool(), dnsKey: base64.StdEncoding.EncodeToString([]byte(rand.Text()))}
+	a.drainQuickly()
+	a.token = strings.TrimSpace(a.pv("token", "create", "acme", "--role", "operator", "--ttl", "8760h"))
+	a.setSecret("acme-token", a.token)
+	a.setSecret("acme-dns-key", a.dnsKey)
+	a.setSecret("acme-cluster-ca", a.clusterCA())
+	a.pv("apply", "--yes", "--no-wait", "-f", a.manifest(recipe(t, "acme/www")))
+	a.applyRecipe(string(read(t, "testdata/pebble.yaml")))
+	a.authority.AppendCertsFromPEM([]byte(a.on("pebble-1", "curl -sS --cacert /etc/tls/ca.pem https://localhost:15000/roots/0")))
+	return a
+}
+
+// applyIssuer points the recipe at pebble, shortens lego's pauses, and has strace record every command line.
+func (a *acme) applyIssuer(oldnew ...string) {
+	text := recipe(a.t, "acme/issuer")
+	for pair := range slices.Chunk(append(oldnew,
+		"https://acme-staging-v02.api.letsencrypt.org/directory", "https://pebble-1.provisionr.internal:14000/dir",
+		"ns1.example.com", "pebble-1.provisionr.internal",
+		"s1.example.com:7443", fmt.Sprint(a.subnet.Gateway(), ":", a.port),
+		"example.com", "shop.test",
+		"packages: [", "certificates: [{path: /etc/tls}]\n  packages: [strace, ",
+		"script: ", "script: LEGO_CA_CERTIFICATES=/etc/tls/ca.pem RFC2136_SEQUENCE_INTERVAL=1 strace -f -e execve -s 65536 -A -o /root/commands ",
+	), 2) {
+		if !strings.Contains(text, pair[0]) {
+			a.t.Fatalf("the recipe does not contain %q", pair[0])
+		}
+		text = strings.ReplaceAll(text, pair[0], pair[1])
+	}
+	a.pv("apply", "--yes", "--no-wait", "-f", a.manifest(text))
+}
+
+// succeeds waits for a run that a trigger starts.
+func (a *acme) succeeds(run string) {
+	a.t.Helper()
+	a.pv("wait", "run/"+run, "--for", "state=succeeded", "--timeout", "10m")
+}
+
+func (a *acme) on(slot, script string) string {
+	a.t.Helper()
+	return a.pv("exec", slot, "--", "sh", "-c", script)
+}
+
+// served returns the serial of the trusted certificate that both web servers present.
+func (a *acme) served() string {
+	a.t.Helper()
+	var serials []string
+	for _, m := range a.machines("www") {
+		config := &tls.Config{RootCAs: a.authority, ServerName: "www.shop.test"}
+		conn, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", m.Status.Address+":443", config)
+		if err != nil {
+			a.t.Fatalf("%s: %v\n%s", m.Spec.Slot, err, a.pv("events"))
+		}
+		serials = append(serials, conn.ConnectionState().PeerCertificates[0].SerialNumber.Text(16))
+		conn.Close()
+	}
+	if len(serials) != 2 || serials[0] != serials[1] {
+		a.t.Fatalf("the web servers present %q", serials)
+	}
+	return serials[0]
+}
+
+func (a *acme) replace(pool, slot string) {
+	old := a.bySlot(pool)[slot].Metadata.Name
+	a.pv("machine", "replace", slot, "--yes")
+	a.eventually(slot+" is replaced", 10*time.Minute, func() error {
+		if m := a.bySlot(pool)[slot]; m.Metadata.Name == old || phaseOf(m) != "ready" {
+			return fmt.Errorf("%+v", m)
+		}
+		return nil
+	})
+}
+
+// leaksNothing looks for the credentials and the current private key in all that the runs have left behind.
+func (a *acme) leaksNothing(runs int) {
+	bundle := a.on("www-1", "cat /etc/nginx/www.pem")
+	_, key, _ := strings.Cut(bundle, "PRIVATE KEY-----\n")
+	secrets := []string{a.token, a.dnsKey, "PRIVATE KEY", key[:64], base64.StdEncoding.EncodeToString([]byte(bundle))[:100]}
+	places := map[string]string{
+		"command lines": a.on("acme-1", "grep -q /v1/secrets /root/commands && cat /root/commands"),
+		"events":        a.pv("events", "--limit", "1000", "-o", "json"),
+		"audit trail":   a.pv("audit", "export", "s1"),
+		"server's log":  string(read(a.t, filepath.Join(a.dir, "server.log"))),
+	}
+	for i := range runs {
+		run := fmt.Sprint("renew-certificate-", i+1)
+		places[run] = a.pv("workflow", "logs", run) + a.pv("workflow", "show", run, "-o", "json")
+	}
+	for place, text := range places {
+		for _, secret := range secrets {
+			if strings.Contains(text, secret) {
+				a.t.Errorf("%s: found %q", place, secret)
+			}
+		}
+	}
+}
