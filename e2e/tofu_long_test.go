@@ -20,17 +20,23 @@ type tofu struct {
 func TestOpenTofu(t *testing.T)  { liveWith(t, "tofu", "opentofu=1.11.5") }
 func TestTerraform(t *testing.T) { liveWith(t, "terraform", "terraform=1.15.5") }
 
-// liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
-func liveWith(t *testing.T, name, pkg string) {
+// condaForge returns the path of a program, from the PATH or else from a package.
+func condaForge(t *testing.T, name, pkg string) string {
 	find := exec.Command(filepath.Join(repo, "tools/conda-forge"), name, pkg)
 	find.Stderr = t.Output()
 	program, err := find.Output()
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
+	return strings.TrimSpace(string(program))
+}
+
+// liveWith takes the example through its life with a program from a package of conda-forge, against a server with simulated machines.
+func liveWith(t *testing.T, name, pkg string) {
+	program := condaForge(t, name, pkg)
 	plugins := t.TempDir()
 	output(t, "make", "-C", repo, "tofu-provider", "PLUGINS="+plugins)
-	f := &tofu{startServers(t, "", 1), strings.TrimSpace(string(program)), string(read(t, filepath.Join(repo, "client/terraform/example/main.tf")))}
+	f := &tofu{startServers(t, "", 1), program, string(read(t, filepath.Join(repo, "client/terraform/example/main.tf")))}
 	f.pv("apply", "--yes", "-f", f.manifest(strings.ReplaceAll(simulatedLocal, "127.94.1.", "127.94.43.")))
 	f.run(0, "init -plugin-dir "+plugins)
 
