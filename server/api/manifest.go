@@ -66,17 +66,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 	}
 	resp := planAt(snapshot)
 	resp.Changes, resp.Fingerprint = p.Changes, p.Fingerprint()
-	hideUsers(ctx, resp.Changes)
 	return resp, nil
-}
-
-// hideUsers removes what a plan tells of stored users, unless the caller may read them.
-func hideUsers(ctx context.Context, changes []*provisionrv1.Change) {
-	for _, c := range changes {
-		if c.Kind == "User" && (c.Action == plan.Update || c.Action == plan.Delete) && auth.CallerOf(ctx).GetRole() < provisionrv1.Role_ROLE_ADMIN {
-			c.Fields, c.Losses, c.Warnings = nil, nil, []string{"only an admin sees what changes for a user"}
-		}
-	}
 }
 
 func planAt(snapshot *state.Snapshot) *provisionrv1.PlanResponse {

@@ -32,6 +32,5 @@ func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Sna
 			gone[d.Name] = true
 		}
 	}
-	hideUsers(ctx, resp.Changes)
 	return resp, nil
 }

@@ -250,11 +250,3 @@ func TestPlanNamesLostAccess(t *testing.T) {
 	got := c.planned(applying(c.objectWith("User", "team", "role: viewer"))).Losses
 	sameLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`, "user team gains the role viewer")
 }
-
-func TestPlansShowUsersOnlyToAdmins(t *testing.T) {
-	c := newCluster(t)
-	c.userWith("ann", "role: admin")
-	if change := c.changes(c.objectWith("User", "ann", "role: viewer"))[0]; len(change.Fields)+len(change.Losses) > 0 {
-		t.Errorf("an operator sees %v", change)
-	}
-}
