@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/doctest"
 	"github.com/provisionr/provisionr/e2e/support/seaweedtest"
 )
 
@@ -184,23 +185,42 @@ func TestBackupRepositories(t *testing.T) {
 		d.pv("backup", "restore", slot, "--yes")
 		d.says(slot, inShell(slot, "cat /var/lib/notes/f")...)
 	}
+	d.refuses("sftp-1 is not in pool rest", "workflow", "run", "backups-rest-restore", "-p", "machine=sftp-1", "-p", "snapshot=latest")
+}
+
+func TestBackupsFollowAMove(t *testing.T) {
+	t.Parallel()
+	d := startDev(t)
+	d.drainQuickly()
+	manifest := fmt.Sprintf(notes, "notes", "    startFrom: self")
+	d.applyRecipe(manifest)
+	d.pv(inShell("notes-1", "echo saved >/var/lib/notes/f")...)
+	d.pv("backup", "run", "notes")
+	d.secondPlace()
+	moved := at("far", manifest)
+	d.applyRecipe(moved)
+	d.waitReady("notes", 1)
+	d.says("saved", inShell("notes-1", "cat /var/lib/notes/f")...)
+	d.awaitOutput("0 failed, 0 not provable", "verify", "notes")
+
+	d.setSecret("password", "of-another-repository")
+	d.applyRecipe(moved + "    secret: password\n    repository: sftp:localhost:none\n")
+	d.awaitOutput("no backup yet", "status")
 }
 
 func TestBackupsOfZooKeeper(t *testing.T) {
 	d := startDev(t)
-	d.drainQuickly()
 	d.applyRecipe(zookeeper(t))
 	const cli = "/usr/share/zookeeper/bin/zkCli.sh "
 	d.pv(inShell("zk-1", cli+"create /word saved")...)
 	d.pv("backup", "run", "zk")
 	d.pv(inShell("zk-1", cli+"delete /word")...)
 	d.says("Node count: 6", "backup", "drill", "zk")
-	// The steps of docs/backups.md.
-	d.pv("scale", "zk", "1", "--wait")
-	d.waitReady("zk", 1)
-	d.pv("backup", "restore", "zk-1", "--yes")
-	d.pv("scale", "zk", "3", "--wait")
-	d.says("saved", inShell("zk-3", cli+"get /word")...)
+	d.pv(doctest.Args(t, "backups.md: machine hold")...)
+	d.pv(doctest.Args(t, "backups.md: exec", "SNAPSHOT", "latest")...)
+	d.pv(doctest.Args(t, "backups.md: machine release")...)
+	d.awaitOutput("saved", inShell("zk-3", cli+"get /word")...)
+	d.waitReady("zk", 3)
 }
 
 func TestBackupsOfNameNode(t *testing.T) {

@@ -33,6 +33,12 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 	troubles, warnings := ofMachines(machines, now)
 	concerns := slices.Concat(troubles, warnings)
+	if run := status.GetBackups().GetFailedDrill(); run != "" {
+		concerns = append(concerns, Concern{
+			State: Warning, Title: "A drill of pool " + name + " has failed", Detail: "Its backups may be useless.",
+			URL: "/runs/" + run, Command: "provisionr workflow show " + run,
+		})
+	}
 	switch {
 	case Stopped(rollout):
 		stopped := Concern{

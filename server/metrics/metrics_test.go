@@ -64,6 +64,8 @@ func newRig(t *testing.T) *rig {
 	tx := store.Begin()
 	putPool(tx, "web", 1)
 	putPool(tx, "payroll", 2*maxFailing)
+	tx.Put(&provisionrv1.Pool{Metadata: named("db"), Spec: &provisionrv1.PoolSpec{Size: 1, Backups: &provisionrv1.Backups{}}})
+	tx.Put(&provisionrv1.Slot{Metadata: named("db-1"), Pool: "db", Index: 1, Backup: &provisionrv1.BackupReport{Time: timestamppb.Now()}})
 	held := proto.CloneOf(tx.Machine("m-payroll-2"))
 	held.Status.Hold = &provisionrv1.Hold{By: "ann", Until: timestamppb.Now()}
 	tx.Put(held)

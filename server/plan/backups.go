@@ -25,13 +25,21 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	}
 	before, after := r.Before.Pool(c.Name), r.After.Pool(c.Name)
 	c.Warnings = append(c.Warnings, poolview.BackupAges(r.Before, before, r.Now, distinct(slots)...)...)
+	if host := repositoryHost(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repositoryHost(r.After, after) {
+		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
+	}
 	if poolview.OnOwnDisk(r.After, after) && !poolview.OnOwnDisk(r.Before, before) {
 		c.Warnings = append(c.Warnings, "backups go to a directory: unless that is shared, they are lost with their machine, and drills fail; "+
 			"set backups.repository")
 	}
-	if b := after.GetSpec().GetBackups(); before == nil && b.GetStartFrom() != "" && b.OncePer == "pool" && after.Spec.Size > 1 {
-		c.Warnings = append(c.Warnings, "only the first slot starts from a backup: if the empty ones could outvote it, begin with size 1")
+}
+
+// repositoryHost returns the server that has a pool's repository, or "".
+func repositoryHost(s *state.Snapshot, p *provisionrv1.Pool) string {
+	if spec.Backups(p.GetSpec()).GetRepository() != spec.LocalRepository {
+		return ""
 	}
+	return s.Provider(spec.Providers(p.GetSpec())[0]).GetSpec().GetLocal().GetOwner()
 }
 
 // backups lists what is no longer saved or kept. Either may be nil.
@@ -40,6 +48,9 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 		return
 	}
 	l.some("no longer backed up:", slices.Concat(missing(was.Paths, is.Paths, itself), missing(is.Exclude, was.Exclude, itself)))
+	if was.Load != "" && is.Load == "" {
+		l.add("the snapshots of dumps can no longer be restored: keep backups.load while you need them")
+	}
 	if is.OncePer == "pool" && was.OncePer != "pool" {
 		l.add("only the first slot is backed up")
 	}

@@ -125,7 +125,7 @@ func (f backupFlows) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
 		// One failure must not cost the other slots their backups. The second step needs no turn, and reports it.
 		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.run("prune")}
 		work.Steps, work.Waves, work.MaxFailed = f.run("save"), []string{"100%"}, maxMachines
-		w.Steps, w.Triggers = append(w.Steps, &provisionrv1.WorkflowStep{Name: "prune", Machines: prune}), f.triggers(f.Schedule)
+		w.Steps, w.Triggers = append(w.Steps, &provisionrv1.WorkflowStep{Name: "finish", Machines: prune}), f.triggers(f.Schedule)
 	}
 	return w
 }
@@ -140,7 +140,7 @@ func (f backupFlows) restore() *provisionrv1.WorkflowSpec {
 			{Name: "machine", Type: "machine"}, {Name: "snapshot", Description: "An ID from provisionr backup list, or latest"},
 		},
 		Steps: []*provisionrv1.WorkflowStep{
-			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.run("fetch", chosenSnapshot), Undo: f.run("discard")}},
+			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.run("fetch", chosenSnapshot, f.name), Undo: f.run("discard")}},
 			{Name: "restore", Machines: &provisionrv1.MachineWork{Names: machine, Waves: []string{"1"}, Steps: f.run("restore", chosenSnapshot)}},
 		},
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 func (w *world) backUp(b *provisionrv1.Backups) {
@@ -37,7 +38,7 @@ func TestScheduledDrillOutlastsALeaderAndLeavesNothing(t *testing.T) {
 		w.backUp(&provisionrv1.Backups{Paths: []string{"/srv"}, Drill: &provisionrv1.Drill{Schedule: "5 0 * * *"}})
 		time.Sleep(3 * time.Minute)
 		w.triggered(`{event: MachineReady}`, tellX)
-		w.Until("the drill has its pool", func() bool { return w.Read().IsDrill("web-drill") })
+		w.Until("the drill has its pool", func(s *state.Snapshot) bool { return s.IsDrill("web-drill") })
 		w.failOver()
 		time.Sleep(20 * time.Minute)
 		s := w.Read()

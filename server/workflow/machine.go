@@ -146,7 +146,7 @@ func (p *machinePlanner) advanceIdle() {
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
 	case p.inTurns() && holder != p.name():
-		p.setReason("for run " + holder + " to finish with the machine")
+		p.setReason("for run " + holder + " to finish with the machine; `provisionr workflow cancel " + holder + "` ends it")
 	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
 		p.setReason("for its load balancers to drain it") // The command may stop its services.
 	case !p.inTurns() || state.MayInterrupt(p.record):

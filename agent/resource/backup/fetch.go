@@ -76,8 +76,11 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 	if n.isDump() && n.Places == nil {
 		n.Places = []place{{Work: filepath.Join(j.Host.Root, "/var/backups", name)}}
 	}
-	if n.Places == nil || n.isDump() && j.want().Load == "" {
-		return nil, fmt.Errorf("snapshot %s has %s, which backups.paths and load no longer fit", s.ID, strings.Join(s.Paths, ", "))
+	switch {
+	case n.Places == nil:
+		return nil, fmt.Errorf("snapshot %s has none of backups.paths, but %s", s.ID, strings.Join(s.Paths, ", "))
+	case n.isDump() && j.want().Load == "":
+		return nil, fmt.Errorf("snapshot %s is a dump: give the pool backups.load again", s.ID)
 	}
 	return n, nil
 }

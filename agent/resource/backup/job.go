@@ -28,7 +28,7 @@ const (
 )
 
 // Usage lists the verbs.
-const Usage = "run | save | prune | list | fetch ID | restore ID | discard | drill ID | restic ARGUMENT..."
+const Usage = "run | save | prune | list | fetch ID [POOL] | restore ID | discard | drill ID | restic ARGUMENT..."
 
 // Job does one thing with a machine's backups.
 type Job struct {
@@ -44,14 +44,12 @@ func (j *Job) want() *agentv1.Backups { return j.State.Pool.GetBackups() }
 
 func (j *Job) say(format string, args ...any) { fmt.Fprintf(j.Out, format+"\n", args...) }
 
-// chosen reports whether the machine's slot is to be backed up.
-func (j *Job) chosen() bool {
-	return j.want() != nil && j.want().DrillOf == "" && (!j.want().FirstOnly || once.Predecessor(j.State) == nil)
-}
-
-// saves reports whether this machine does that.
+// saves reports whether this machine is to be backed up.
 func (j *Job) saves() bool {
-	return j.chosen() && !j.want().Standby && !j.State.Machine.GetBesideSlot()
+	if j.want() == nil || j.want().Standby || j.State.Machine.GetBesideSlot() {
+		return false
+	}
+	return !j.want().FirstOnly || once.Predecessor(j.State) == nil
 }
 
 // Do carries out a verb of [Usage]. Its error is one line without secrets.
@@ -74,6 +72,9 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 	case "prune":
 		work = j.prune
 	case "fetch":
+		if m := j.State.Machine; len(args) > 1 && args[1] != m.Pool {
+			return fmt.Errorf("%s is not in pool %s: run `provisionr backup restore %[1]s`", m.Name, args[1])
+		}
 		work = func(ctx context.Context) error { return j.fetchAnew(ctx, id) }
 	case "restore":
 		work = func(ctx context.Context) error { return j.restore(ctx, id) }

@@ -50,7 +50,7 @@ func (j *Job) starts() bool {
 	copied := func(path string) bool {
 		return slices.ContainsFunc(j.State.Machine.GetCopy().GetPaths(), func(dir string) bool { return within(path, dir) })
 	}
-	return j.chosen() && j.want().StartFrom != "" && !slices.ContainsFunc(j.want().Paths, copied)
+	return j.want().GetStartFrom() != "" && j.want().DrillOf == "" && !slices.ContainsFunc(j.want().Paths, copied)
 }
 
 // survey decides once whether a machine has its slot's data.
@@ -163,7 +163,7 @@ func (r restorer) Apply(ctx context.Context) error {
 		case !errors.Is(err, errNoSnapshot):
 			return err
 		case r.State.Machine.GetHadBackup() || r.want().StartFrom != r.State.Machine.GetPool():
-			return errors.New("the repository has no snapshot of this slot: correct backups.repository, or remove startFrom to start empty")
+			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty", r.want().StartFrom)
 		}
 		return r.origin().Write(settled)
 	})

@@ -90,7 +90,8 @@ func (j *Job) Tend(ctx context.Context) error {
 		case !j.saves():
 		case err != nil:
 			return j.note(func(r *record) { r.OpenError, r.Tried = j.text(err), "" })
-		case r.OpenError == "" && (repo.isDirectory() || !repo.mayCreate() || !installed()):
+		case r.OpenError == "" && (!repo.mayCreate() || !installed()):
+		case r.OpenError == "" && repo.isDirectory() && r.Known != repo.name(): // It may have yet to be mounted.
 		case r.Tried != repo.settings(), r.OpenError != "" && time.Since(r.Opened) > reopenEvery:
 			_ = repo.open(ctx) // It notes its error.
 		}

@@ -57,6 +57,9 @@ func (j *Job) repository(ctx context.Context) (*repository, error) {
 	return &repository{j, string(url), append(defaults, env...)}, err
 }
 
+// name identifies the repository without the password that its URL may have.
+func (r *repository) name() string { return starts.Sum([]byte(r.url)) }
+
 func (r *repository) isDirectory() bool { return filepath.IsAbs(r.url) }
 
 // mayCreate is true on one machine only, since two that create a repository at once ruin it. A directory can be locked instead.
@@ -136,7 +139,7 @@ func (r *repository) reach(ctx context.Context) error {
 
 // open is reach for a backup: it creates a new repository, and notes the result.
 func (r *repository) open(ctx context.Context) error {
-	err, name := r.reach(ctx), starts.Sum([]byte(r.url))
+	err, name := r.reach(ctx), r.name()
 	lost := says(err, saysMissing) && r.record().Known == name
 	switch {
 	case !says(err, saysMissing):

@@ -8,8 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/once"
 )
 
 const journalPath = stateDir + "restore.json"
@@ -169,7 +171,7 @@ func (j *Job) load(ctx context.Context, n *journal) error {
 func (j *Job) loadLive(ctx context.Context, n *journal) error {
 	p := n.Places[0]
 	if _, err := os.Lstat(p.aside()); err == nil { // An earlier attempt may have loaded a part.
-		return j.load(ctx, n)
+		return j.loadOver(ctx, n)
 	}
 	aside, err := os.Create(p.rejected())
 	if err != nil {
@@ -186,7 +188,26 @@ func (j *Job) loadLive(ctx context.Context, n *journal) error {
 		return err
 	}
 	j.say("a dump of the replaced data is in %s", p.aside())
-	return j.load(ctx, n)
+	return j.loadOver(ctx, n)
+}
+
+// halfLoaded says, from the start of a load into running services until its success, why their data is not backed up.
+func (j *Job) halfLoaded() once.Note { return once.Note{Host: j.Host, Path: stateDir + "half-loaded"} }
+
+func (j *Job) loadOver(ctx context.Context, n *journal) error {
+	note := j.halfLoaded()
+	warning := fmt.Sprintf("the data may be half replaced: restore again, or load %s by hand and remove %s", n.Places[0].aside(), note.Path)
+	if err := note.Write(warning); err != nil {
+		return err
+	}
+	if err := j.load(ctx, n); err != nil {
+		return cmp.Or(because(warning, err), j.note(func(r *record) { r.SaveError = warning }))
+	}
+	return cmp.Or(note.Remove(), j.note(func(r *record) {
+		if strings.HasSuffix(r.SaveError, note.Path) {
+			r.SaveError = ""
+		}
+	}))
 }
 
 func (j *Job) finish(n *journal) (err error) {

@@ -87,6 +87,13 @@ func TestDumpWithoutPathsIsLoadedIntoRunningServices(t *testing.T) {
 	if log := r.units.Log(); len(log) > 0 {
 		t.Error(log)
 	}
+	r.Load = "false"
+	r.fails("restore", "half replaced")
+	r.fails("save", "half replaced")
+	r.Load = "true"
+	if r.do("restore"); r.Report().Error != "" {
+		t.Error(r.Report())
+	}
 }
 
 func TestDamagedSnapshotReplacesNothing(t *testing.T) {

@@ -47,7 +47,8 @@ func (j *Job) save(ctx context.Context) error {
 
 // prepare finds what would fail before a service is disturbed.
 func (j *Job) prepare(ctx context.Context) (*repository, error) {
-	if why := j.unfinished(); why != "" {
+	half, _ := j.halfLoaded().Read() // The record beside it would fail too.
+	if why := cmp.Or(j.unfinished(), half); why != "" {
 		return nil, errors.New(why)
 	}
 	r, err := j.repository(ctx)

@@ -19,6 +19,8 @@ type Provider struct {
 	machines.Host
 	provider.Imager
 	config Config
+	// first is the directory of the member's first local provider, if this is another.
+	first string
 }
 
 var _ provider.Provider = (*Provider)(nil)

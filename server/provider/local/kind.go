@@ -33,7 +33,12 @@ func Kind() provider.Kind {
 			images, _ := env.Local.(provider.Imager)
 			return startedBefore{env.Local, images}, nil
 		}
-		return New(host.NewSite(env, name, filepath.Join(FurtherDir(env.DataDir), name)))
+		further, err := New(host.NewSite(env, name, filepath.Join(FurtherDir(env.DataDir), name)))
+		if err != nil {
+			return nil, err
+		}
+		further.first = Dir(env.DataDir)
+		return further, nil
 	})
 }
 

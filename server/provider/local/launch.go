@@ -100,7 +100,10 @@ func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (cont
 	}, cmp.Or(err, errBackups)
 }
 
-func (p *Provider) backupsDir() string { return filepath.Join(p.config.DataDir, "backups") }
+// backupsDir is the same for all local providers of a member, so that backups follow a move.
+func (p *Provider) backupsDir() string {
+	return filepath.Join(cmp.Or(p.first, p.config.DataDir), "backups")
+}
 
 // backupsOf returns the directory that the machines of a pool share with those of its drills. A baking machine has none.
 func (p *Provider) backupsOf(request *provisionrv1.LaunchRequest) (string, error) {
