@@ -83,6 +83,7 @@ spec:
 
   # The leader restarts last, so there is only one election. Members are added and removed one at a time to keep the quorum. A departing
   # leader steps down first, because the others will not follow a server that their configuration no longer lists.
+  # A step below three servers cannot keep the quorum, and does not finish.
   rollout:
     last: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1

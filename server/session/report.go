@@ -261,7 +261,11 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		c = proto.CloneOf(c)
 		s.lowered = lower(c, level) || s.lowered
 	}
-	if c.Facts != nil && (proto.Equal(c.Facts, snapshot.Machine(s.machine).GetStatus().GetFacts()) || !h.factsLimit.allow(s.machine)) {
+	known, allowance := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
+	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
+		allowance += "/backup" // A disk that fills up must not hold this back: no later report may come.
+	}
+	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(allowance)) {
 		c.Facts = nil
 	}
 	if r.dropped > 0 {
