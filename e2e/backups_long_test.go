@@ -22,8 +22,7 @@ import (
 type rotting struct{ http.ResponseWriter }
 
 func (w rotting) Write(p []byte) (int, error) {
-	p[0] ^= 1
-	return w.ResponseWriter.Write(p)
+	return w.ResponseWriter.Write(append([]byte{p[0] ^ 1}, p[1:]...))
 }
 
 // s3On puts an S3 server on a cluster's gateway. While rotten is set, the data of snapshots is damaged.

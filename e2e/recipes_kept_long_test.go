@@ -29,6 +29,11 @@ func TestKeptPostgreSQL(t *testing.T) {
 	d.replaceGuest("postgres", "apply", "-f", d.manifest(text), "--no-wait")
 	d.pv(psql("postgres-1", "INSERT INTO t SELECT word || ' and after' FROM t")...)
 	d.awaitOutput("before and after", psql("postgres-standby-1", "TABLE t")...)
+
+	d.pv("backup", "run", "postgres")
+	d.pv(psql("postgres-1", "DROP TABLE t")...)
+	d.pv("backup", "restore", "postgres-1", "--yes")
+	d.says("before and after", psql("postgres-1", "TABLE t")...)
 }
 
 func TestKeptKafka(t *testing.T) {

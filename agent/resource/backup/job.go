@@ -28,7 +28,7 @@ const (
 )
 
 // Usage lists the verbs.
-const Usage = "run | save | prune | list | fetch ID [POOL] | restore ID | discard | drill ID | restic ARGUMENT..."
+const Usage = "run | save | prune | list | fetch ID [POOL] | restore ID | discard | drill ID | restic ARGUMENTS"
 
 // Job does one thing with a machine's backups.
 type Job struct {

@@ -84,6 +84,7 @@ var (
 	saysLocked   = regexp.MustCompile(`repository is already locked`)
 	saysPassword = regexp.MustCompile(`wrong password`)
 	saysFull     = regexp.MustCompile(`(?i)no space left|quota.?exceeded|insufficient.?storage|storage.?full`)
+	saysNoCause  = regexp.MustCompile(`^There were|context canceled`)
 	fatalLine    = regexp.MustCompile(`Fatal: (.*)`)
 )
 
@@ -96,7 +97,7 @@ func (e *resticError) Unwrap() error { return e.error }
 
 func (e *resticError) Error() string {
 	line, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(e.stderr.String()), "ignoring error for "), "\n")
-	if fatal := fatalLine.FindStringSubmatch(e.stderr.String()); fatal != nil && !strings.HasPrefix(fatal[1], "There were") {
+	if fatal := fatalLine.FindStringSubmatch(e.stderr.String()); fatal != nil && !saysNoCause.MatchString(fatal[1]) {
 		line = fatal[1]
 	}
 	switch exit, _ := errors.AsType[*exec.ExitError](e.error); {
