@@ -32,7 +32,7 @@ func TestDemo(t *testing.T) {
 	}
 	t.Cleanup(func() { output(t, demo, "down") }) // after a failure too
 	out := run(demo, "up")
-	for _, want := range []string{"zk-3.provisionr.internal", "mode: leader", "48 proven, 0 failed", "PTR  zk-1.provisionr.internal."} {
+	for _, want := range []string{"zk-3.provisionr.internal", "mode: leader", "51 proven, 0 failed", "PTR  zk-1.provisionr.internal."} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the demo did not print %q:\n%s", want, out)
 		}
