@@ -10,6 +10,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"net"
 
 	"google.golang.org/grpc/metadata"
 
@@ -32,6 +33,8 @@ type Config struct {
 	Certificate *tls.Certificate
 	// Token is a bearer token, which takes precedence over the certificate. Default: none.
 	Token string
+	// Dial opens a connection to a server. Default: TCP, with the proxy of the environment.
+	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-" yaml:"-"`
 }
 
 // LoadConfig returns the settings that the provisionr command uses for a context, or for the current one if name is empty. It

@@ -109,6 +109,9 @@ func dialOptions(config Config) ([]grpc.DialOption, error) {
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
 	}
+	if config.Dial != nil {
+		options = append(options, grpc.WithContextDialer(config.Dial))
+	}
 	return options, nil
 }
 

@@ -2,8 +2,10 @@ package contexts
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -39,6 +41,7 @@ type Connection struct {
 	Cluster     string
 	Certificate *tls.Certificate
 	Token       string
+	Dial        func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // Connection reads the context's files. Learned servers come after its own, and learned authorities are trusted as well.
@@ -48,6 +51,9 @@ func (c *Context) Connection(learned Learned) (Connection, error) {
 		if !slices.Contains(conn.Servers, s) {
 			conn.Servers = append(conn.Servers, s)
 		}
+	}
+	if c.Tunnels != nil {
+		conn.Dial = c.Tunnels.dial
 	}
 	var err error
 	if c.Certificate != "" && c.envToken == "" {

@@ -37,6 +37,8 @@ type Context struct {
 	TokenFile string `yaml:"tokenFile,omitempty"`
 	// SSHKey is the private key for `provisionr ssh`. Default: ssh's own choice.
 	SSHKey string `yaml:"sshKey,omitempty"`
+	// Tunnels carry the connections through SSH. Default: none.
+	Tunnels *Tunnels `yaml:"tunnels,omitempty"`
 
 	dir string
 	// envToken is kept apart from Token so that it is never saved.

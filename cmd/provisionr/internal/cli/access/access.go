@@ -203,6 +203,6 @@ func runIssue(ctx context.Context, c *session.Client, s render.Streams, f issueF
 	}
 	return contexts.Set(path, contexts.Context{
 		Name: f.context, Servers: c.Context.Servers, Cluster: c.Context.Cluster, CAFile: filepath.Join(dir, "ca.pem"),
-		Certificate: base + ".pem", Key: base + ".key",
+		Certificate: base + ".pem", Key: base + ".key", Tunnels: c.Context.Tunnels,
 	}, f.current)
 }
