@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
@@ -56,7 +54,7 @@ func TestProduction(t *testing.T) {
 	s.save("app.yaml", strings.NewReplacer(
 		"192.0.2.0/24", s1.subnet.CIDR(),
 		"192.0.2.1}", fmt.Sprintf(`%s, ntpServers: [%[1]s], httpProxy: "http://%[1]s:3142"}`, gateway),
-	).Replace(codeBlock.FindStringSubmatch(string(read(t, filepath.Join(repo, "docs/production.md"))))[2]))
+	).Replace(codeBlock.FindAllStringSubmatch(doctest.Page(t, "production.md"), -1)[1][2]))
 	s.here(doctest.Line(t, "production.md: apply"))
 	s.on(machine, s.pv(doctest.Args(t, "production.md: machine adopt", "192.0.2.11", machine.address)...))
 	s.here(doctest.Line(t, "production.md: wait"))
@@ -97,13 +95,9 @@ func newSite(t *testing.T, dist string) *site {
 
 // host boots a Debian machine that nothing manages.
 func (s *site) host(n int) *bare {
-	b := *s.first
-	b.id, b.address = fmt.Sprintf("m-siteaaaaaaaaaaa%c", 'a'+n), b.subnet.Address(20+n)
-	b.request = proto.CloneOf(b.request)
-	b.request.MachineId, b.request.Address, b.request.Slot = b.id, b.address, fmt.Sprint("old-", n)
-	b.boot(s.t, "#cloud-config\nlocale: false\n")
+	b := s.first.neighbour(s.t, n, "")
 	b.awaitBoot(s.t, s.dev)
-	return &b
+	return b
 }
 
 // fetch copies the release's files that match a pattern to a host.

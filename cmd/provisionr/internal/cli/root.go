@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/access"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/backup"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/cluster"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/deploy"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/machine"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/network"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
@@ -72,7 +73,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		add(root, "main", c(o))
 	}
 	for _, c := range []func(*session.Options) *cobra.Command{
-		cluster.New, network.NewVPN, rundeck.New,
+		newCluster, network.NewVPN, rundeck.New,
 		access.NewSecret, access.NewToken, access.NewUser, access.NewLogin, access.NewLogout, access.NewWhoami, access.NewContext,
 	} {
 		add(root, "cluster", c(o))
@@ -85,6 +86,12 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 	_ = root.RegisterFlagCompletionFunc("context", object.CompleteContexts) // The flag is defined above.
 	usage.Apply(root)
 	return root
+}
+
+func newCluster(o *session.Options) *cobra.Command {
+	cmd := cluster.New(o)
+	cmd.AddCommand(deploy.NewUp(o), deploy.NewUpgrade(o), deploy.NewDown(o))
+	return cmd
 }
 
 func add(root *cobra.Command, group string, c *cobra.Command) {

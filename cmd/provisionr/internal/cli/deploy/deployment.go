@@ -1,0 +1,188 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+)
+
+// deployment is one run of a command on the hosts of a file.
+type deployment struct {
+	streams          render.Streams
+	path, releaseDir string
+	yes              bool
+	// hasServer is false in the build that is the command line alone.
+	hasServer bool
+
+	*file
+	hosts hosts
+	// scratch holds ssh's sockets and unpacked archives.
+	scratch string
+	// releases are the local ones that were read, by architecture.
+	releases map[string]*release
+}
+
+// command completes a command, which runs once all hosts have answered and agree with the file.
+func (d *deployment) command(o *session.Options, run func(context.Context) error, cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().StringVarP(&d.path, "file", "f", "cluster.yaml", "file that lists the servers")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Args = cobra.NoArgs
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("context") || cmd.Flags().Changed("server") {
+			return errs.New(errs.Invalid, "--context and --server do not apply: the file says which cluster is meant").WithHint("pass -f FILE")
+		}
+		d.streams, d.releases = o.Streams, map[string]*release{}
+		d.hasServer = slices.ContainsFunc(cmd.Root().Commands(), func(c *cobra.Command) bool { return c.Name() == "server" && c.HasSubCommands() })
+		defer d.close()
+		err := d.open(cmd.Context())
+		if err == nil {
+			err = run(cmd.Context())
+		}
+		if cmd.Context().Err() != nil {
+			fmt.Fprintln(d.streams.Err, "interrupted: repeat the command to continue")
+			return session.ExitInterrupted
+		}
+		return err
+	}
+	return cmd
+}
+
+func (d *deployment) releaseFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&d.releaseDir, "release", "", "directory with a release's archives or programs (default: this program and its agents)")
+}
+
+func (d *deployment) open(ctx context.Context) error {
+	data, err := os.ReadFile(d.path)
+	if err != nil {
+		return errs.New(errs.NotFound, "cannot read the list of servers: %w", err).WithHint(exampleHint)
+	}
+	if d.file, err = parseFile(d.path, data); err != nil {
+		return err
+	}
+	if d.sshConfig != "" && !filepath.IsAbs(d.sshConfig) {
+		if d.sshConfig, err = filepath.Abs(filepath.Join(filepath.Dir(d.path), d.sshConfig)); err != nil {
+			return err
+		}
+	}
+	// On macOS, $TMPDIR is too long for the path of a socket.
+	if d.scratch, err = os.MkdirTemp("/tmp", "provisionr-ssh-"); err != nil {
+		return err
+	}
+	// One by one, because ssh may have questions for the user.
+	for i, s := range d.servers {
+		fmt.Fprintf(d.streams.Err, "asking %s at %s\n", s.name, s.destination)
+		h := &host{server: s}
+		if h.shell, err = openShell(ctx, s.destination, d.sshConfig, filepath.Join(d.scratch, strconv.Itoa(i))); err == nil {
+			d.hosts = append(d.hosts, h)
+			err = h.survey(ctx)
+		}
+		if err != nil {
+			return errs.New(errs.Unavailable, "cannot ask %s, so nothing was changed: %w", s.name, err).
+				WithHint("`ssh %s` must lead to root, or to sudo without a password; if the host is lost for good, replace it in %s", s.destination, d.path)
+		}
+	}
+	return d.hosts.checkIdentities()
+}
+
+func (d *deployment) close() {
+	for _, h := range d.hosts {
+		h.shell.close()
+	}
+	_ = os.RemoveAll(d.scratch) // It holds nothing secret.
+}
+
+func (d *deployment) say(format string, args ...any) {
+	fmt.Fprintf(d.streams.Out, format+"\n", args...)
+}
+
+// step is something that a command shows, and does if the user agrees.
+type step struct {
+	// what is an imperative.
+	what string
+	do   func(context.Context) error
+}
+
+// carryOut shows the steps, asks, and takes them until one fails.
+func (d *deployment) carryOut(ctx context.Context, steps ...step) error {
+	if len(steps) == 0 {
+		return nil
+	}
+	d.say("plan for cluster %s:", d.name)
+	for _, s := range steps {
+		d.say("  %s", s.what)
+	}
+	if err := session.Confirm(ctx, d.streams, d.yes, "go ahead?"); err != nil {
+		return err
+	}
+	for _, s := range steps {
+		if err := d.take(ctx, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// take takes a step and shows its progress.
+func (d *deployment) take(ctx context.Context, s step) error {
+	fmt.Fprintf(d.streams.Err, "%s ...\n", s.what)
+	began := time.Now()
+	if err := s.do(ctx); err != nil {
+		return fmt.Errorf("cannot %s: %w", s.what, err)
+	}
+	fmt.Fprintf(d.streams.Err, "  done in %.1fs\n", time.Since(began).Seconds())
+	return nil
+}
+
+type hosts []*host
+
+func (hs hosts) where(keep func(*host) bool) hosts {
+	return slices.DeleteFunc(slices.Clone(hs), func(h *host) bool { return !keep(h) })
+}
+
+// named returns the host of a server, or nil.
+func (hs hosts) named(name string) *host {
+	for _, h := range hs {
+		if h.name == name {
+			return h
+		}
+	}
+	return nil
+}
+
+func (hs hosts) String() string {
+	var names []string
+	for _, h := range hs {
+		names = append(names, h.name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// each returns a function that works on all hosts at once, and reports all failures.
+func (hs hosts) each(work func(context.Context, *host) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		failures := make([]error, len(hs))
+		var group sync.WaitGroup
+		for i, h := range hs {
+			group.Go(func() {
+				if err := work(ctx, h); err != nil {
+					failures[i] = fmt.Errorf("%s: %w", h.name, err)
+				}
+			})
+		}
+		group.Wait()
+		return errors.Join(failures...)
+	}
+}

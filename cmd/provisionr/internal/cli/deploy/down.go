@@ -1,0 +1,115 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+)
+
+// NewDown returns the command `cluster down`.
+func NewDown(o *session.Options) *cobra.Command {
+	d := &deployment{}
+	return d.command(o, d.down, &cobra.Command{
+		Use:   "down",
+		Short: "Remove a cluster's servers from their hosts over SSH",
+		Long: `Stop and remove the servers in the file of "provisionr cluster up", and the cluster's context.
+
+The command refuses while pools have machines. It asks first, and lists what remains. Each server's data is set aside on its host,
+for you to delete. You can interrupt and repeat the command.`,
+	})
+}
+
+func (d *deployment) down(ctx context.Context) error {
+	var steps []step
+	// Once servers stop, the cluster cannot be asked. Marks on all hosts tell a repeated command that it had no machines.
+	if members := d.hosts.where((*host).member); slices.ContainsFunc(members, func(h *host) bool { return !h.goingDown }) || d.answers(ctx) {
+		if err := d.listRemains(ctx); err != nil {
+			return err
+		}
+		steps = append(steps, step{"make sure that there is still no machine, and remove the context", func(ctx context.Context) error {
+			if err := d.checkNoMachines(ctx); err != nil {
+				return err
+			}
+			if err := d.removeContext(); err != nil {
+				return err
+			}
+			return members.each(func(ctx context.Context, h *host) error {
+				_, err := h.shell.run(ctx, "mark_going_down")
+				return err
+			})(ctx)
+		}})
+	}
+	for _, h := range d.hosts {
+		steps = append(steps, step{fmt.Sprintf("stop and remove the server on %s, and set its data aside", h.destination), func(ctx context.Context) error {
+			out, err := h.shell.run(ctx, "uninstall", h.program)
+			remains := strings.Fields(out)
+			if h.packaged {
+				remains = append(remains, "the package provisionr")
+			}
+			if len(remains) > 0 && err == nil {
+				d.say("remains on %s: the user provisionr, %s", h.destination, strings.Join(remains, ", "))
+			}
+			return err
+		}})
+	}
+	if err := d.carryOut(ctx, steps...); err != nil {
+		return err
+	}
+	d.say("no listed host runs a server. The data that remains and any backups hold the cluster's keys: delete them when you are sure")
+	return nil
+}
+
+// answers reports whether the cluster has a leader.
+func (d *deployment) answers(ctx context.Context) bool {
+	members, _ := d.hosts.members(ctx) // A failure is the answer no.
+	return slices.ContainsFunc(members, func(m member) bool { return m.leader })
+}
+
+// listRemains says what nobody will manage any more, and refuses if that includes machines or a running server.
+func (d *deployment) listRemains(ctx context.Context) error {
+	if _, err := d.featureLevel(ctx); err != nil {
+		return err
+	}
+	if err := d.checkNoMachines(ctx); err != nil {
+		return err
+	}
+	members, err := d.hosts.members(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		switch h := d.hosts.named(m.name); {
+		case h != nil && h.member():
+		case m.trouble == "":
+			return errs.New(errs.Conflict, "%s does not list the host of the server %s at %s", d.path, m.name, m.api).WithHint("list all servers")
+		default:
+			d.say("remains: the server %s at %s, which is not listed (%s)", m.name, m.api, m.trouble)
+		}
+	}
+	for _, kind := range []string{"disks", "networks", "pools"} {
+		out, err := d.hosts.ask(ctx, "get", kind, "-o", "name")
+		if err != nil {
+			d.say("cannot tell which %s remain: %v", kind, err)
+		} else if names := strings.Fields(out); len(names) > 0 {
+			d.say("remains unless you delete it first: whatever providers hold for %s", strings.Join(names, ", "))
+		}
+	}
+	return nil
+}
+
+func (d *deployment) checkNoMachines(ctx context.Context) error {
+	out, err := d.hosts.ask(ctx, "get", "machines", "-o", "name")
+	if names := strings.Fields(out); err == nil && len(names) > 0 {
+		return errs.New(errs.Conflict, "pools still have %s: %s", render.Counted(len(names), "machine"), text.Few(names)).
+			WithHint("nothing would manage them; first run `provisionr delete pool NAME --wait` for each pool")
+	}
+	return err
+}

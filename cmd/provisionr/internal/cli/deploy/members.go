@@ -1,0 +1,159 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+// patience is how long the cluster has to show what a step has done.
+const patience = time.Minute
+
+// anyRelease reads the output of older and newer programs.
+var anyRelease = protojson.UnmarshalOptions{DiscardUnknown: true}
+
+// member is a server as the cluster sees it.
+type member struct {
+	name, api, version string
+	leader             bool
+	// trouble is empty if the server is healthy.
+	trouble string
+}
+
+func memberOf(s *provisionrv1.MemberStatus) member {
+	record := s.GetMember()
+	m := member{record.GetMetadata().GetName(), record.GetApiAddress(), record.GetVersion(), s.GetLeader(), s.GetFault()}
+	switch {
+	case s.GetHealth() != "alive":
+		m.trouble = "it does not answer"
+	case !s.GetVoter() && !record.GetNonVoting():
+		m.trouble = "it has no vote yet"
+	}
+	return m
+}
+
+// serving returns the hosts on which the cluster can be asked.
+func (hs hosts) serving() hosts {
+	return hs.where(func(h *host) bool { return h.member() && h.serving })
+}
+
+// ask runs a command of provisionr on the first host that serves.
+func (hs hosts) ask(ctx context.Context, args ...string) (string, error) {
+	if len(hs.serving()) == 0 {
+		return "", errs.New(errs.Unavailable, "no listed host runs a server of the cluster").
+			WithHint("list the hosts of its servers; `provisionr cluster up` starts those that are stopped")
+	}
+	return hs.serving()[0].ask(ctx, args...)
+}
+
+// featureLevel needs a leader. It also refuses the file of another cluster.
+func (d *deployment) featureLevel(ctx context.Context) (uint32, error) {
+	var info provisionrv1.GetClusterResponse
+	out, err := d.hosts.ask(ctx, "cluster", "info", "-o", "json")
+	if err := cmp.Or(err, anyRelease.Unmarshal([]byte(out), &info)); err != nil {
+		return 0, fmt.Errorf("cannot ask the cluster: %w", err)
+	}
+	if name := info.GetCluster().GetName(); name != d.name {
+		return 0, errs.New(errs.Conflict, "the hosts run the cluster %s, not %s", name, d.name).WithHint("correct the name or the servers in %s", d.path)
+	}
+	return info.GetCluster().GetFeatureLevel(), nil
+}
+
+func (hs hosts) members(ctx context.Context) (members []member, err error) {
+	var list []json.RawMessage
+	out, err := hs.ask(ctx, "cluster", "members", "-o", "json")
+	if err := cmp.Or(err, json.Unmarshal([]byte(out), &list)); err != nil {
+		return nil, fmt.Errorf("cannot list the servers: %w", err)
+	}
+	for _, item := range list {
+		var status provisionrv1.MemberStatus
+		if err := anyRelease.Unmarshal(item, &status); err != nil {
+			return nil, fmt.Errorf("cannot list the servers: %w", err)
+		}
+		members = append(members, memberOf(&status))
+	}
+	return members, nil
+}
+
+// await repeats a check until it passes, or patience ends.
+func await(ctx context.Context, check func() error) error {
+	for end := time.Now().Add(patience); ; {
+		if err := check(); err == nil || time.Now().After(end) || !times.Sleep(ctx, 300*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// awaitHealthy waits until the servers of these hosts are healthy and have a leader, and returns its name.
+func (hs hosts) awaitHealthy(ctx context.Context) (leader string, err error) {
+	err = await(ctx, func() error {
+		members, err := hs.members(ctx)
+		if err != nil {
+			return err
+		}
+		leader, err = hs.healthy(members)
+		return err
+	})
+	return leader, err
+}
+
+func (hs hosts) healthy(members []member) (leader string, err error) {
+	for _, h := range hs {
+		trouble := "it is not a member"
+		if i := slices.IndexFunc(members, func(m member) bool { return m.name == h.name }); i >= 0 {
+			trouble = members[i].trouble
+		}
+		if trouble != "" {
+			return "", errs.New(errs.Unavailable, "%s is not healthy: %s", h.name, trouble).
+				WithHint("`journalctl -u provisionr` on its host says why, and `provisionr cluster up` starts or replaces it")
+		}
+	}
+	if i := slices.IndexFunc(members, func(m member) bool { return m.leader }); i >= 0 {
+		return members[i].name, nil
+	}
+	return "", errs.New(errs.Unavailable, "the cluster has no leader")
+}
+
+// roll is the step that restarts servers one at a time, and only while all are healthy. The leader goes last, and hands over as it stops.
+func (d *deployment) roll(targets hosts, how string, wanted func(*host) service) step {
+	return step{fmt.Sprintf("restart %s %s, one at a time, the leader last", targets, how), func(ctx context.Context) error {
+		for {
+			leader, err := d.hosts.awaitHealthy(ctx)
+			if err != nil || len(targets) == 0 {
+				return err
+			}
+			next := targets[0]
+			if next.name == leader && len(targets) > 1 {
+				next = targets[1]
+			}
+			fmt.Fprintf(d.streams.Err, "  restarting %s\n", next.name)
+			if err := next.restart(ctx, wanted(next)); err != nil {
+				return fmt.Errorf("stopped at %s: %w", next.name, err)
+			}
+			targets = targets.where(func(h *host) bool { return h != next })
+		}
+	}}
+}
+
+// revive starts stopped members. They start together, because none serves without a majority.
+func (d *deployment) revive(ctx context.Context, stopped hosts, wanted func(*host) service) error {
+	if len(stopped) == 0 {
+		return nil
+	}
+	return d.carryOut(ctx, step{fmt.Sprintf("start %s again", stopped), stopped.each(func(ctx context.Context, h *host) error {
+		// A server may learn now that it was removed.
+		if err := h.restart(ctx, wanted(h)); err != nil && !h.removed {
+			return errs.New(errs.Unavailable, "%w", err).WithHint("correct the cause and repeat the command; docs/operations.md goes by symptom")
+		}
+		return nil
+	})})
+}

@@ -1,0 +1,63 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/packaging"
+)
+
+// service is how a server runs, apart from what the file says.
+type service struct {
+	program string
+	hold    bool
+}
+
+func (h *host) service() service { return service{h.program, h.held()} }
+
+// unitQuoting keeps a word of ExecStart as it is. See "Command lines" in systemd.service(5).
+var unitQuoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%", "$", "$$")
+
+// dropInFor returns the addition to the packages' unit. Later flags win, so those of the file replace those that were set by hand.
+func (h *host) dropInFor(s service) string {
+	own := []string{"--name=" + h.name, "--advertise=" + h.address, "--bootstrap=false", fmt.Sprint("--hold-feature-level=", s.hold)}
+	command := s.program + " server $PROVISIONR_FLAGS"
+	for _, flag := range slices.Concat(own, h.flags) {
+		command += ` "` + unitQuoting.Replace(flag) + `"`
+	}
+	return `# Written by "provisionr cluster up". Change the cluster's file instead.
+[Service]
+Environment=PROVISIONR_FLAGS= PROVISIONR_FIRST_START=
+EnvironmentFile=-/run/provisionr-cluster/first-start
+ExecStart=
+ExecStart=` + command + " $PROVISIONR_FIRST_START"
+}
+
+// outdated reports whether a member needs a restart to match the file. One that was set up by hand does only if the file adds something.
+func (h *host) outdated() bool {
+	if h.dropIn == "" {
+		return len(h.flags) > 0 || h.address != h.runsWith("advertise")
+	}
+	return h.dropIn != h.dropInFor(h.service())
+}
+
+// enter starts a new server, with flags and a token for its first start.
+func (h *host) enter(ctx context.Context, s service, flags, token string) error {
+	first := fmt.Sprintf("PROVISIONR_FIRST_START='%s'\nPROVISIONR_JOIN_TOKEN='%s'", flags, token)
+	return h.start(ctx, "enter", s, packaging.Unit, packaging.Users, first)
+}
+
+// restart restarts a member, and waits until it serves.
+func (h *host) restart(ctx context.Context, s service) error { return h.start(ctx, "change", s) }
+
+func (h *host) start(ctx context.Context, step string, s service, more ...string) error {
+	// A misspelt flag should cost no restart.
+	if _, err := h.shell.run(ctx, slices.Concat([]string{s.program, "server"}, h.flags, []string{"--help"})...); err != nil {
+		return err
+	}
+	_, err := h.shell.run(ctx, append([]string{step, s.program, h.dropInFor(s)}, more...)...)
+	return errors.Join(err, h.survey(ctx))
+}

@@ -1,0 +1,96 @@
+package deploy
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// listed returns hosts from words such as s1, which is empty, and s2=abc, which belongs to the cluster abc.
+func listed(words string) (hs hosts) {
+	for word := range strings.FieldsSeq(words) {
+		h := &host{}
+		h.name, h.identity.Cluster, h.serving = strings.Cut(word, "=")
+		h.identity.Name, h.command = h.name, "/usr/bin/provisionr server $PROVISIONR_FLAGS"
+		hs = append(hs, h)
+	}
+	return hs
+}
+
+func TestOrderOfJoinsAndRemovals(t *testing.T) {
+	// A member with a ! has failed.
+	for _, c := range []struct{ hosts, members, want string }{
+		{"s1 s2 s3", "", "create s1 join s2 join s3"},
+		{"s1 s2 s3=a", "s3", "join s1 join s2"},
+		{"s1 s2=a s3=a", "s1! s2 s3", "remove s1 join s1"},
+		{"s1=a s4 s5", "s1 s2 s3!", "remove s3 join s4 join s5 remove s2"},
+		{"s1=a s2 s4", "s1 s2 s3", "join s4 remove s2 join s2 remove s3"},
+		{"s1=a s2 s3", "s1 s2 s3", "remove s3 join s3 remove s2 join s2"},
+		{"s1=a s2=a s3=a", "s1 s2 s3!", ""},
+	} {
+		var members []member
+		for word := range strings.FieldsSeq(c.members) {
+			members = append(members, member{name: word[:2], trouble: word[2:]})
+		}
+		var words []string
+		for _, s := range (&deployment{hosts: listed(c.hosts)}).planMembers(members, nil) {
+			words = append(words, regexp.MustCompile(`^\w+|s\d`).FindAllString(s.what, -1)...)
+		}
+		if got := strings.Join(words, " "); got != c.want {
+			t.Errorf("hosts %s, members %s: got %q, want %q", c.hosts, c.members, got, c.want)
+		}
+	}
+}
+
+func TestRemovedServerFoundsNothing(t *testing.T) {
+	d := &deployment{hosts: listed("s1 s2 s3=a")}
+	d.hosts[2].removed = true
+	if steps, err := d.planUp(t.Context()); err == nil {
+		t.Errorf("the plan is %v", steps)
+	}
+}
+
+func TestHostsThatDisagreeAreRefused(t *testing.T) {
+	for want, change := range map[string]func(*host){
+		"two clusters":           func(h *host) { h.identity.Cluster = "b" },
+		"the file calls it s2":   func(h *host) { h.identity.Name = "s9" },
+		"member.json is missing": func(h *host) { h.identity.Cluster, h.hasLog = "", true },
+		"neither":                func(h *host) { h.identity.Cluster, h.command = "", "/usr/local/bin/provisionr server --bootstrap" },
+		"nor":                    func(h *host) { h.identity.Cluster, h.settings = "", "'--data /srv/data'" },
+	} {
+		hs := listed("s1=a s2=a s3")
+		change(hs[1])
+		if err := hs.checkIdentities(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestUnfitHostIsRefused(t *testing.T) {
+	now := time.Unix(1000, 0)
+	f, err := parseFacts(strings.ReplaceAll("machine riscv64 time 880 data-free 100 opt-free 200 ", " ", "\x00"), now, now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := fmt.Sprint(checkSystem(t.Context(), &host{facts: f}))
+	for _, want := range []string{"riscv64", "differ by 2m0s", "100 MiB", "200 MiB"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+}
+
+// A cluster's ID becomes part of a path on the workstation.
+func FuzzFacts(f *testing.F) {
+	for _, id := range []string{"abc", "../x"} {
+		f.Add(strings.ReplaceAll(`time 1 data-free 1 opt-free 1 member {"cluster":"`+id+`"} settings --api-port=1 `, " ", "\x00"))
+	}
+	f.Fuzz(func(t *testing.T, out string) {
+		facts, err := parseFacts(out, time.Time{}, time.Time{})
+		if api := (&host{facts: facts}).api(); err == nil && strings.ContainsAny(facts.identity.Cluster, "./") {
+			t.Errorf("accepted the cluster %q at %s", facts.identity.Cluster, api)
+		}
+	})
+}

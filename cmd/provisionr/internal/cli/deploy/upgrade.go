@@ -1,0 +1,221 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/version"
+)
+
+const (
+	upgradeSnapshot = dataDir + "/before-upgrade.snapshot"
+	unfinished      = "the new version's features are off: `provisionr cluster upgrade --finish` switches them on, and `--back` returns to the old version"
+)
+
+// NewUpgrade returns the command `cluster upgrade`.
+func NewUpgrade(o *session.Options) *cobra.Command {
+	d := &deployment{}
+	var finish, back bool
+	run := func(ctx context.Context) error {
+		switch {
+		case finish:
+			return d.finish(ctx)
+		case back:
+			return d.back(ctx)
+		}
+		return d.upgrade(ctx)
+	}
+	cmd := d.command(o, run, &cobra.Command{
+		Use:   "upgrade",
+		Short: "Upgrade the servers over SSH to this program's version, one at a time",
+		Long: `Upgrade the servers in the file of "provisionr cluster up" to this program's version.
+
+The command checks the stored objects, asks, takes a backup, and restarts one server at a time, the leader last. It stops at the
+first that is not healthy. You can interrupt and repeat it.
+
+The new version's features stay off, so that --back can return to the old version. --finish switches them on, for good.`,
+	})
+	d.releaseFlag(cmd)
+	cmd.Flags().BoolVar(&finish, "finish", false, "switch the new version's features on; the old version can then no longer run")
+	cmd.Flags().BoolVar(&back, "back", false, "return to the version that ran before the upgrade")
+	cmd.MarkFlagsMutuallyExclusive("finish", "back", "release")
+	return cmd
+}
+
+// upgraded reports whether the server has a release to go back to.
+func (h *host) upgraded() bool { return h.previous.program != "" && h.previous.program != h.program }
+
+// whole returns the feature level and the members, if the file lists exactly those and all are healthy.
+func (d *deployment) whole(ctx context.Context) (level uint32, members []member, err error) {
+	if level, err = d.featureLevel(ctx); err != nil {
+		return 0, nil, err
+	}
+	if members, err = d.hosts.members(ctx); err != nil {
+		return 0, nil, err
+	}
+	for _, m := range members {
+		if h := d.hosts.named(m.name); h == nil || !h.member() {
+			return 0, nil, errs.New(errs.Conflict, "%s does not list the host of the server %s at %s", d.path, m.name, m.api).
+				WithHint("list it, or first change the servers with `provisionr cluster up`")
+		}
+	}
+	// A server that an interrupted command has restarted may not have been seen yet.
+	if _, err = d.hosts.healthy(members); err != nil && len(d.hosts.serving()) == len(d.hosts) {
+		_, err = d.hosts.awaitHealthy(ctx)
+	}
+	return level, members, err
+}
+
+func (d *deployment) upgrade(ctx context.Context) error {
+	level, members, err := d.whole(ctx)
+	if err != nil {
+		return err
+	}
+	old, err := d.stage(ctx)
+	if err != nil {
+		return err
+	}
+	if len(old) > 0 {
+		if err := d.switchOver(ctx, old, level, members); err != nil {
+			return err
+		}
+	}
+	d.say("all servers run %s", d.releases[d.hosts[0].architecture].origin)
+	if packaged := old.where(func(h *host) bool { return h.packaged }); len(packaged) > 0 {
+		d.say("on %s the server now runs from %s. Keep the package: removing it stops the server, and purging it deletes the data", packaged, releasesDir)
+	}
+	if len(d.hosts.where((*host).held)) > 0 {
+		d.say(unfinished)
+	}
+	return nil
+}
+
+// stage copies the new release to the hosts that run another, and returns those.
+func (d *deployment) stage(ctx context.Context) (old hosts, err error) {
+	var wanted *release
+	for _, h := range d.hosts {
+		if wanted, err = d.localRelease(ctx, h.architecture); err != nil {
+			return nil, err
+		}
+		running, err := h.release(ctx, h.program)
+		if err != nil {
+			return nil, err
+		}
+		if running.digest != wanted.digest {
+			old = append(old, h)
+		}
+	}
+	if len(old) == 0 {
+		return nil, nil
+	}
+	return old, d.take(ctx, step{fmt.Sprintf("copy %s to %s", wanted.origin, old), old.each(func(ctx context.Context, h *host) error {
+		if err := checkSystem(ctx, h); err != nil {
+			return err
+		}
+		return h.install(ctx, d.releases[h.architecture])
+	})})
+}
+
+func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, members []member) error {
+	wanted := func(h *host) service { return service{d.releases[h.architecture].program(), true} }
+	first := old[0]
+	next, err := first.version(ctx, wanted(first).program)
+	differences, checkErr := first.shell.run(ctx, "differences", wanted(first).program, first.api())
+	if err := cmp.Or(err, checkErr); err != nil {
+		return fmt.Errorf("cannot check the stored objects with the new version: %w", err)
+	}
+	d.say("%s", strings.TrimSpace(differences))
+	for _, m := range members {
+		d.say("%s runs version %s", m.name, m.version)
+	}
+	var steps []step
+	// An upgrade that goes on keeps the backup and the way back from its beginning.
+	begun := d.hosts.where(func(h *host) bool { return h.upgraded() && h.previous.level == level })
+	if rest := old.where(func(h *host) bool { return begun.named(h.name) == nil }); len(rest) > 0 {
+		steps = append(steps, step{fmt.Sprintf("back up the state to %s on %s", upgradeSnapshot, rest), rest.each(func(ctx context.Context, h *host) error {
+			if _, err := h.shell.run(ctx, "back_up", h.program, h.api(), upgradeSnapshot); err != nil {
+				return err
+			}
+			_, err := h.shell.run(ctx, "remember", previous{h.program, level}.String())
+			return err
+		})})
+	}
+	err = d.carryOut(ctx, append(steps, d.roll(old, "with version "+next, wanted))...)
+	if upgraded := d.hosts.where((*host).upgraded); err != nil && len(upgraded) > 0 {
+		d.say("upgraded so far: %s. Repeat the command to go on, or add --back", upgraded)
+	}
+	return err
+}
+
+func (d *deployment) finish(ctx context.Context) error {
+	_, members, err := d.whole(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		if first := members[0]; m.version != first.version {
+			return errs.New(errs.Conflict, "cannot finish: %s runs version %s, and %s runs %s", first.name, first.version, m.name, m.version).
+				WithHint("first run `provisionr cluster upgrade` without --finish")
+		}
+	}
+	held := d.hosts.where((*host).held)
+	if err := d.end(ctx, held, "with the new features on and no way back", func(h *host) service { return service{program: h.program} }); err != nil {
+		return err
+	}
+	level, err := d.featureLevel(ctx)
+	if err == nil {
+		d.say("all servers run version %s, at feature level %d; `provisionr agents upgrade all` upgrades the machines' agents", members[0].version, level)
+	}
+	return err
+}
+
+func (d *deployment) back(ctx context.Context) error {
+	for _, h := range d.hosts.where((*host).upgraded) {
+		// The new version in the old place would switch its features on.
+		if _, err := h.shell.run(ctx, "cmp", "--silent", h.program, h.previous.program); err == nil {
+			return errs.New(errs.Conflict, "cannot go back: on %s, %s has become the new version", h.name, h.previous.program).
+				WithHint("install the old package there again")
+		}
+	}
+	earlier := func(h *host) service { return service{program: h.previous.program} }
+	// The cluster may have no leader to ask, but the level cannot have risen past a server that holds it.
+	failed := d.hosts.where(func(h *host) bool { return h.member() && h.upgraded() && h.held() && !h.serving })
+	if err := d.revive(ctx, failed, earlier); err != nil {
+		return err
+	}
+	level, _, err := d.whole(ctx)
+	if err != nil {
+		return err
+	}
+	if len(d.hosts.where(func(h *host) bool { return h.previous.level == level })) == 0 {
+		return errs.New(errs.Conflict, "cannot go back: no upgrade is under way, and the feature level is %s", version.Level(level)).
+			WithHint("`provisionr cluster upgrade --release DIR` installs any version that knows this level")
+	}
+	if err := d.end(ctx, d.hosts.where((*host).upgraded), "with the version from before the upgrade", earlier); err != nil {
+		return err
+	}
+	members, err := d.hosts.members(ctx)
+	for _, m := range members {
+		d.say("%s runs version %s", m.name, m.version)
+	}
+	return err
+}
+
+// end restarts the servers that need it, and then deletes the releases that none runs.
+func (d *deployment) end(ctx context.Context, targets hosts, how string, wanted func(*host) service) error {
+	if len(targets) > 0 {
+		if err := d.carryOut(ctx, d.roll(targets, how, wanted)); err != nil {
+			return err
+		}
+	}
+	return d.hosts.each(func(ctx context.Context, h *host) error {
+		_, err := h.shell.run(ctx, "settle", h.program)
+		return err
+	})(ctx)
+}
