@@ -2,11 +2,9 @@ package server
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"net/netip"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -76,28 +74,6 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 		},
 		Remove: s.actor.RemoveMember, Warn: s.warner.Raise,
 	})
-}
-
-// listenDNS falls back on the host's own addresses, unless the operator chose some. The wildcard cannot be had beside systemd-resolved,
-// and a cloud's public address is on no interface.
-func (s *Server) listenDNS(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
-	err := s.names.Listen(ctx, group, hosts)
-	shared := errors.Is(err, syscall.EADDRINUSE) && hosts[0].IsUnspecified()
-	if len(s.config.Listen) > 0 || !shared && !errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return err
-	}
-	var own []netip.Addr
-	addresses, _ := net.InterfaceAddrs() // Without any, the first error stands.
-	for _, address := range addresses {
-		if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
-			own = append(own, prefix.Addr())
-		}
-	}
-	if len(own) == 0 {
-		return err
-	}
-	s.config.Logger.Info("serving DNS on the host's present addresses", "addresses", own, "because", err)
-	return s.names.Listen(ctx, group, own)
 }
 
 func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -40,8 +41,10 @@ import (
 // Server is one member while it runs.
 type Server struct {
 	config Config
-	store  *state.Store
-	member *cluster.Member
+	// address is what the advertised name led to at the start.
+	address string
+	store   *state.Store
+	member  *cluster.Member
 	// ca, conns and node are the member's.
 	ca    *ca.CA
 	conns *member.Conns
@@ -85,7 +88,7 @@ func open(c Config) (s *Server, release func(), err error) {
 	if err := c.check(); err != nil {
 		return nil, nil, err
 	}
-	s = &Server{config: c, store: state.New()}
+	s = &Server{config: c, address: c.advertisedAddress(), store: state.New()}
 	if s.member, err = s.openMember(); err != nil {
 		return nil, nil, err
 	}
@@ -193,7 +196,7 @@ func (s *Server) self() *provisionrv1.Member {
 		RaftAddress:  c.hostPort(c.Ports.Member),
 		ApiAddress:   c.hostPort(c.Ports.API),
 		AgentAddress: c.hostPort(c.Ports.Agent),
-		DnsAddress:   c.hostPort(c.Ports.DNS),
+		DnsAddress:   net.JoinHostPort(s.address, strconv.Itoa(int(c.Ports.DNS))),
 		Version:      c.Version,
 		NetworkHosts: hosts,
 	}

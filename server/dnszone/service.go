@@ -108,14 +108,22 @@ func (r *Service) Listen(ctx context.Context, group *errgroup.Group, hosts []net
 		return err
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	l.Use(r.set.Load())
 	r.listeners = append(r.listeners, l)
+	r.mu.Unlock()
+	// Run fails only if it cannot listen.
+	ended := make(chan error, 1)
 	group.Go(func() error {
 		defer r.removeListener(l)
-		return l.Run(ctx)
+		ended <- l.Run(ctx)
+		return nil
 	})
-	return nil
+	select {
+	case <-l.Ready():
+		return nil
+	case err := <-ended:
+		return err
+	}
 }
 
 // Stats returns the counters of each listener.

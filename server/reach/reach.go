@@ -89,7 +89,11 @@ func rangeOf(n *provisionrv1.Network) netip.Prefix {
 func Servers(s *state.Snapshot, network string) []netip.Prefix {
 	var found []netip.Prefix
 	for m := range s.Members() {
-		for _, host := range []string{m.GetNetworkHosts()[network], hostOf(m.GetAgentAddress()), hostOf(m.GetRaftAddress()), hostOf(m.GetApiAddress())} {
+		hosts := []string{m.GetNetworkHosts()[network], hostOf(m.GetAgentAddress()), hostOf(m.GetRaftAddress()), hostOf(m.GetApiAddress())}
+		if _, err := netip.ParseAddr(hostOf(m.GetAgentAddress())); err != nil {
+			hosts = append(hosts, hostOf(m.GetDnsAddress())) // The server has looked its name up.
+		}
+		for _, host := range hosts {
 			if addr, err := netip.ParseAddr(host); err == nil && !addr.IsUnspecified() && !addr.IsLoopback() && addr.Zone() == "" {
 				found = append(found, netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()))
 			}

@@ -134,17 +134,9 @@ func (g *Gateways) serve(ctx context.Context, group *errgroup.Group, gateway net
 		}
 	}
 	// A DNS port in use is not fatal, because machines resolve each other's names locally.
-	names, dns := errgroup.WithContext(ctx)
-	if err := g.ListenDNS(dns, names, []netip.Addr{gateway}); err != nil {
-		g.Logger.Warn("cannot answer dns on a gateway", "gateway", gateway, "err", err)
-		return fail()
+	if err := g.ListenDNS(ctx, group, []netip.Addr{gateway}); err != nil {
+		g.Logger.Error("cannot answer dns on a gateway", "gateway", gateway, "err", err)
 	}
-	group.Go(func() error {
-		if err := names.Wait(); err != nil && ctx.Err() == nil {
-			g.Logger.Error("dns on a gateway has ended", "gateway", gateway, "err", err)
-		}
-		return nil
-	})
 	for port, l := range opened {
 		g.Ports[port](l)
 	}
