@@ -145,12 +145,22 @@ func TestClusterChanges(t *testing.T) {
 	r.list("- {name: s2", "#", "- {name: s3", "#")
 	r.run(clusterUp, "1 healthy server")
 	// No resolver asks the network for this name (RFC 7686).
-	r.on(1, "echo "+r.hosts[1].address+" s1.onion >>/etc/hosts && systemctl start systemd-resolved")
+	r.on(1, "echo 127.0.1.1 s1.onion >>/etc/hosts && systemctl start systemd-resolved")
 	r.list("- {name: s2", "#", "- {name: s3", "#", "s1.example.com", "s1.example.com, advertise: s1.onion")
 	r.run(clusterUp, "1 healthy server")
-	if output(t, "dig", "+short", "@"+r.hosts[1].address, "provisionr.internal", "SOA") == "" {
-		t.Error("the server does not answer DNS queries")
+	if output(t, "dig", "+short", "@"+r.hosts[1].address, "ns-s1.provisionr.internal") != r.hosts[1].address {
+		t.Error("the server does not answer with its own address")
 	}
+
+	t.Log("the last server is lost, and restored on a bare host from what up said to keep")
+	r.pv("cluster", "snapshot", "save", r.path("snapshot"))
+	output(t, "scp", "-F", r.path("ssh_config"), r.path("snapshot"), "s1.example.com:/root")
+	r.on(1, "cp -r /var/lib/provisionr/identity /opt/provisionr/*/provisionr /root")
+	r.run(clusterDown, "no listed host runs a server")
+	r.on(1, "rm -r /var/lib/provisionr && cd /root && ./provisionr server restore snapshot --identity identity --yes")
+	list()
+	r.run(clusterUp, "start it on the data that is there")
+	r.wantServers(1, 3, 4)
 	r.awaitOutput("witness", "token", "list")
 }
 
@@ -169,9 +179,10 @@ func TestClusterUpgrade(t *testing.T) {
 		}
 		r.on(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s --audit-days 33 %s", n, r.hosts[n].address, entry))
 	}
-	if out := r.run(clusterUp, "3 healthy servers"); strings.Contains(out, "plan for") {
-		t.Error("servers that match the file were changed")
+	if out := r.run(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {
+		t.Error("servers that match the file were restarted")
 	}
+	r.on(1, "! grep bootstrap /etc/default/provisionr")
 	want := func(runs version.Release, servers int, level uint32) {
 		t.Helper()
 		out := r.pv("cluster", "members", "-o", "wide")

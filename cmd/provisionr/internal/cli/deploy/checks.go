@@ -44,7 +44,7 @@ func (hs hosts) checkIdentities() error {
 		case h.hasLog && h.identity.Cluster == "":
 			return errs.New(errs.Conflict, "%s holds the state of a cluster, but %s/identity/member.json is missing", h.name, dataDir).
 				WithHint("restore that file, or stop the server and move the data away")
-		case (h.member() || h.command != "") && !strings.Contains(h.command, "$PROVISIONR_FLAGS"), h.runsWith("data") != "":
+		case h.command != "" && !strings.Contains(h.command, "$PROVISIONR_FLAGS"), h.runsWith("data") != "":
 			return errs.New(errs.Unsupported, "%s has a server that neither `cluster up` nor `server setup` has set up", h.name).
 				WithHint("manage it by hand, or install the package and run `provisionr server setup` with its flags")
 		}

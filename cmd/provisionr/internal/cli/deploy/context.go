@@ -88,7 +88,7 @@ func (d *deployment) saveContext(ctx context.Context) error {
 
 func (d *deployment) issue(ctx context.Context, c *contexts.Context, dir string) error {
 	h := d.hosts[0]
-	out, err := h.shell.run(ctx, "credentials", h.program, h.api())
+	out, err := h.shell.run(ctx, "credentials", h.program, h.ownAPI())
 	if err != nil {
 		return err
 	}

@@ -49,11 +49,11 @@ type facts struct {
 
 // previous is where an unfinished upgrade began. Its zero value means that there is none.
 type previous struct {
-	program string
-	level   uint32
+	program, digest string
+	level           uint32
 }
 
-func (p previous) String() string { return fmt.Sprint(p.program, " ", p.level) }
+func (p previous) String() string { return fmt.Sprint(p.program, " ", p.digest, " ", p.level) }
 
 func (h *host) survey(ctx context.Context) error {
 	began := time.Now()
@@ -103,7 +103,7 @@ func parseFacts(out string, began, ended time.Time) (facts, error) {
 		return f, fmt.Errorf("%s/identity/member.json is damaged", dataDir)
 	}
 	if note, ok := said["previous"]; ok {
-		if _, err := fmt.Sscan(note, &f.previous.program, &f.previous.level); err != nil {
+		if _, err := fmt.Sscan(note, &f.previous.program, &f.previous.digest, &f.previous.level); err != nil {
 			return f, fmt.Errorf("%s/previous is damaged: %w", releasesDir, err)
 		}
 	}
@@ -159,9 +159,16 @@ func (h *host) api() string {
 	return net.JoinHostPort(address, ports[0])
 }
 
+// ownAPI is where the host reaches its server, even if the advertised address is no longer its own.
+func (h *host) ownAPI() string {
+	listen, _, _ := strings.Cut(h.runsWith("listen"), ",")
+	_, ports := h.endpoint()
+	return net.JoinHostPort(cmp.Or(listen, "127.0.0.1"), ports[0])
+}
+
 // ask runs a command of provisionr on the host, with its server's credentials.
 func (h *host) ask(ctx context.Context, args ...string) (string, error) {
-	return h.shell.run(ctx, append([]string{"ask", h.program, h.api()}, args...)...)
+	return h.shell.run(ctx, append([]string{"ask", h.program, h.ownAPI()}, args...)...)
 }
 
 // version returns the version of a program on the host.

@@ -37,7 +37,8 @@ alone() {
 	flock -w 600 9 || fail "a step of an earlier command has not ended in 10 minutes"
 }
 
-serving() { systemctl --quiet is-active provisionr && [ -e $data/ready ]; }
+# A server writes its lock when it starts, so an older ready file is left from a crash.
+serving() { systemctl --quiet is-active provisionr && [ -e $data/ready ] && [ ! $data/lock -nt $data/ready ]; }
 
 # survey prints pairs of a name and a value, each ended by a zero byte.
 survey() {
@@ -165,16 +166,34 @@ last_words() {
 		grep -v 'use of closed network connection' | tail -8
 }
 
-# enter PROGRAM DROPIN UNIT USERS ENVIRONMENT starts a new server. What founds or joins the cluster is in the environment of this start
-# alone, so that a server which loses its disk never founds another.
-enter() {
-	alone
-	[ ! -e $data/identity/member.json ] || [ -e $data/identity/removed ] || fail "it has joined a cluster meanwhile"
+# define PROGRAM DROPIN UNIT USERS creates the service.
+define() {
 	printf %s "$4" | systemd-sysusers - 2>/dev/null || fail "cannot create the user provisionr"
 	put $unit "$3"
 	put $dropin "$2"
 	[ -e /etc/default/provisionr ] || (umask 077 && put /etc/default/provisionr "# The server's environment, such as cloud credentials.")
 	ln -sfn "$1" $link
+}
+
+# take_over PROGRAM DROPIN UNIT USERS creates the service for data that is there, as after a restore.
+take_over() {
+	alone
+	flock -n $data/lock true || fail "a server that is no service uses $data: stop it"
+	if [ -e $data/local ] || [ -e $data/qemu ]; then fail "$data may hold machines, which need a server that runs as root"; fi
+	define "$@"
+	chown -R provisionr: $data
+	change "$@"
+}
+
+# forget_bootstrap takes that flag from a server that was set up by hand.
+forget_bootstrap() { sed -Ei '/^PROVISIONR_FLAGS=/s/ ?--bootstrap(=[a-z]+)?//' /etc/default/provisionr; }
+
+# enter PROGRAM DROPIN UNIT USERS ENVIRONMENT starts a new server. What founds or joins the cluster is in the environment of this start
+# alone, so that a server which loses its disk never founds another.
+enter() {
+	alone
+	[ ! -e $data/identity/member.json ] || [ -e $data/identity/removed ] || fail "it has joined a cluster meanwhile"
+	define "$@"
 	systemctl daemon-reload
 	systemctl stop provisionr
 	set_aside

@@ -26,12 +26,13 @@ type member struct {
 	name, api, version string
 	leader             bool
 	// trouble is empty if the server is healthy.
-	trouble string
+	trouble     string
+	backupError string
 }
 
 func memberOf(s *provisionrv1.MemberStatus) member {
 	record := s.GetMember()
-	m := member{record.GetMetadata().GetName(), record.GetApiAddress(), record.GetVersion(), s.GetLeader(), s.GetFault()}
+	m := member{record.GetMetadata().GetName(), record.GetApiAddress(), record.GetVersion(), s.GetLeader(), s.GetFault(), s.GetBackupError()}
 	switch {
 	case s.GetHealth() != "alive":
 		m.trouble = "it does not answer"
@@ -125,6 +126,9 @@ func (hs hosts) healthy(members []member) (leader string, err error) {
 
 // roll is the step that restarts servers one at a time, and only while all are healthy. The leader goes last, and hands over as it stops.
 func (d *deployment) roll(targets hosts, how string, wanted func(*host) service) step {
+	if outdated := targets.where((*host).outdated); len(outdated) > 0 {
+		d.say("the flags or addresses of %s differ from %s, and change with the restart", outdated, d.path)
+	}
 	return step{fmt.Sprintf("restart %s %s, one at a time, the leader last", targets, how), func(ctx context.Context) error {
 		for {
 			leader, err := d.hosts.awaitHealthy(ctx)

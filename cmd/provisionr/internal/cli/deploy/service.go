@@ -23,7 +23,11 @@ var unitQuoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%", "$", "$$"
 
 // dropInFor returns the addition to the packages' unit. Later flags win, so those of the file replace those that were set by hand.
 func (h *host) dropInFor(s service) string {
-	own := []string{"--name=" + h.name, "--advertise=" + h.address, "--bootstrap=false", fmt.Sprint("--hold-feature-level=", s.hold)}
+	own := []string{"--name=" + h.name, "--advertise=" + h.address, "--bootstrap=false"}
+	// A hold that is set by hand later must not be overruled.
+	if s.hold || h.wants("hold-feature-level") == "true" {
+		own = append(own, fmt.Sprint("--hold-feature-level=", s.hold))
+	}
 	command := s.program + " server $PROVISIONR_FLAGS"
 	for _, flag := range slices.Concat(own, h.flags) {
 		command += ` "` + unitQuoting.Replace(flag) + `"`

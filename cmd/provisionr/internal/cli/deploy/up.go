@@ -12,6 +12,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/packaging"
 )
 
 // NewUp returns the command `cluster up`.
@@ -42,6 +44,11 @@ func (d *deployment) up(ctx context.Context) error {
 	if err := cmp.Or(d.checkList(), d.checkContext()); err != nil {
 		return err
 	}
+	for _, h := range d.hosts.where(func(h *host) bool { return h.member() && h.command == "" }) {
+		if err := d.takeOver(ctx, h); err != nil {
+			return err
+		}
+	}
 	if err := d.revive(ctx, d.hosts.where(func(h *host) bool { return h.member() && !h.serving }), (*host).service); err != nil {
 		return err
 	}
@@ -68,7 +75,27 @@ func (d *deployment) up(ctx context.Context) error {
 		d.say("no server takes backups: add --backup-to and --backup-recipient to the flags in %s.\n"+
 			"Until then, keep for a restore: a file from `provisionr cluster snapshot save`, and a copy of one server's %s/identity", d.path, dataDir)
 	}
-	return nil
+	members, err := d.hosts.members(ctx)
+	for _, m := range members {
+		if m.backupError != "" {
+			d.say("the backups of %s fail: %s", m.name, m.backupError)
+		}
+	}
+	return err
+}
+
+// takeOver makes a service of a server that has only its data, as after `server restore`.
+func (d *deployment) takeOver(ctx context.Context, h *host) error {
+	r, err := d.localRelease(ctx, h.architecture)
+	if err != nil {
+		return err
+	}
+	return d.carryOut(ctx, step{fmt.Sprintf("install %s on %s, and start it on the data that is there", r.origin, h.name), func(ctx context.Context) error {
+		if err := h.install(ctx, r); err != nil {
+			return err
+		}
+		return h.start(ctx, "take_over", service{program: r.program()}, packaging.Unit, packaging.Users)
+	}})
 }
 
 func (d *deployment) checkList() error {
@@ -107,6 +134,18 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 		steps = append(steps, install)
 	}
 	steps = append(steps, d.planMembers(members, services)...)
+	for _, h := range d.hosts.serving().where(func(h *host) bool { return h.runsWith("bootstrap") == "true" }) {
+		steps = append(steps, step{fmt.Sprintf("take --bootstrap from %s, which would create a cluster on an empty disk", h.name), func(ctx context.Context) error {
+			_, err := h.shell.run(ctx, "forget_bootstrap")
+			return err
+		}})
+	}
+	if slices.ContainsFunc(members, func(m member) bool { return d.hosts.serving().named(m.name) == nil }) {
+		out, _ := d.hosts.ask(ctx, "get", "machines", "--field-selector", "status.phase=unreachable", "-o", "name") // It only adds a warning.
+		if silent := strings.Fields(out); len(silent) > 0 {
+			d.say("%s cannot learn of this change now, and can only come back through a server that stays", text.Few(silent))
+		}
+	}
 	if outdated := d.hosts.serving().where((*host).outdated); len(outdated) > 0 {
 		steps = append(steps, d.roll(outdated, "with the file's flags and addresses", (*host).service))
 	}
@@ -141,7 +180,7 @@ func (d *deployment) planInstall(ctx context.Context, fresh hosts, services map[
 			if err := h.install(ctx, r); err != nil {
 				return err
 			}
-			note = []string{"remember", previous{r.program(), level}.String()}
+			note = []string{"remember", previous{r.program(), r.digest, level}.String()}
 		}
 		_, err := h.shell.run(ctx, note...)
 		return err

@@ -126,7 +126,7 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 	wanted := func(h *host) service { return service{d.releases[h.architecture].program(), true} }
 	first := old[0]
 	next, err := first.version(ctx, wanted(first).program)
-	differences, checkErr := first.shell.run(ctx, "differences", wanted(first).program, first.api())
+	differences, checkErr := first.shell.run(ctx, "differences", wanted(first).program, first.ownAPI())
 	if err := cmp.Or(err, checkErr); err != nil {
 		return fmt.Errorf("cannot check the stored objects with the new version: %w", err)
 	}
@@ -134,19 +134,19 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 	for _, m := range members {
 		d.say("%s runs version %s", m.name, m.version)
 	}
-	var steps []step
-	// An upgrade that goes on keeps the backup and the way back from its beginning.
-	begun := d.hosts.where(func(h *host) bool { return h.upgraded() && h.previous.level == level })
-	if rest := old.where(func(h *host) bool { return begun.named(h.name) == nil }); len(rest) > 0 {
-		steps = append(steps, step{fmt.Sprintf("back up the state to %s on %s", upgradeSnapshot, rest), rest.each(func(ctx context.Context, h *host) error {
-			if _, err := h.shell.run(ctx, "back_up", h.program, h.api(), upgradeSnapshot); err != nil {
-				return err
-			}
-			_, err := h.shell.run(ctx, "remember", previous{h.program, level}.String())
+	backUp := step{fmt.Sprintf("back up the state to %s on %s", upgradeSnapshot, old), old.each(func(ctx context.Context, h *host) error {
+		_, err := h.shell.run(ctx, "back_up", h.program, h.ownAPI(), upgradeSnapshot)
+		// An upgrade on top of an unfinished one keeps the way back to where that began.
+		if err != nil || h.upgraded() && h.previous.level == level {
 			return err
-		})})
-	}
-	err = d.carryOut(ctx, append(steps, d.roll(old, "with version "+next, wanted))...)
+		}
+		running, err := h.release(ctx, h.program)
+		if err == nil {
+			_, err = h.shell.run(ctx, "remember", previous{h.program, running.digest, level}.String())
+		}
+		return err
+	})}
+	err = d.carryOut(ctx, backUp, d.roll(old, "with version "+next, wanted))
 	if upgraded := d.hosts.where((*host).upgraded); err != nil && len(upgraded) > 0 {
 		d.say("upgraded so far: %s. Repeat the command to go on, or add --back", upgraded)
 	}
@@ -178,8 +178,8 @@ func (d *deployment) finish(ctx context.Context) error {
 func (d *deployment) back(ctx context.Context) error {
 	for _, h := range d.hosts.where((*host).upgraded) {
 		// The new version in the old place would switch its features on.
-		if _, err := h.shell.run(ctx, "cmp", "--silent", h.program, h.previous.program); err == nil {
-			return errs.New(errs.Conflict, "cannot go back: on %s, %s has become the new version", h.name, h.previous.program).
+		if r, err := h.release(ctx, h.previous.program); err != nil || r.digest != h.previous.digest {
+			return errs.New(errs.Conflict, "cannot go back: on %s, %s is no longer the old version", h.name, h.previous.program).
 				WithHint("install the old package there again")
 		}
 	}
