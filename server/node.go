@@ -79,7 +79,7 @@ func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
 				open.Close()
 			}
 			return nil, errs.New(errs.Conflict, "cannot listen: %w", err).
-				WithHint("another program uses the port, or this host lacks the address; choose with --listen and the port flags")
+				WithHint("another program uses the port, or this host lacks the address; --help lists the flags that choose others")
 		}
 		all = append(all, l)
 	}

@@ -186,7 +186,7 @@ func (f *filesystem) refuse(name string, on found) error {
 		what = "an empty partition"
 	}
 	return errs.New(errs.Conflict, "cannot make file system %s on /dev/%s: there is %s already, and what is on a disk is never overwritten", f.want.Path, name, what).
-		WithHint("to discard the data, zero the beginning and the end of /dev/%s, for example with blkdiscard --zeroout; to use it, give it the type %s and the label %s", name, f.kind, f.label)
+		WithHint("to discard the data, zero the beginning and the end of /dev/%s, for example with `blkdiscard --zeroout`; to use it, give it the type %s and the label %s", name, f.kind, f.label)
 }
 
 func (f *filesystem) probe(name string) (found, error) {

@@ -166,10 +166,14 @@ func scalarType(f protoreflect.FieldDescriptor) string {
 		return "`" + strings.Join(spec.EnumNames(f.Enum()), "`, `") + "`"
 	case protoreflect.StringKind:
 		return "string"
+	case protoreflect.BytesKind:
+		return "string in base64"
 	case protoreflect.BoolKind:
 		return "boolean"
 	case protoreflect.DoubleKind:
 		return "number"
+	case protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind:
+		return "integer"
 	}
-	return "integer"
+	panic(fmt.Sprintf("the reference has no word for the type of %s", f.FullName()))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -124,10 +125,11 @@ func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 			stop()
 		}
 	}
-	if err := serve(ctx, config); err != nil {
-		return err
+	err = serve(ctx, config)
+	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(op, unix.EADDRINUSE) {
+		return errs.New(errs.Conflict, "cannot listen: %w", op).WithHint("stop the program that uses the port, or choose another with --port or --dns-port")
 	}
-	return readyErr
+	return cmp.Or(err, readyErr)
 }
 
 // pidFile is locked by the process that runs the cluster, and holds its id.

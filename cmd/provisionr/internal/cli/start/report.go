@@ -27,6 +27,8 @@ type report struct {
 	Concerns []item     `json:"concerns"`
 	Changing []item     `json:"changing"`
 	Pools    []poolLine `json:"pools"`
+	// partial is true for a caller who has only grants.
+	partial bool
 }
 
 type item struct {
@@ -52,6 +54,7 @@ type poolLine struct {
 
 func (s survey) report(now time.Time) report {
 	r := report{Cluster: s.info.GetCluster().GetName(), Leader: s.info.GetLeader(), Concerns: []item{}, Changing: []item{}, Pools: []poolLine{}}
+	r.partial = s.info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED
 	if s.leaderless {
 		r.Leader = ""
 		r.Concerns = append(r.Concerns, item{

@@ -79,3 +79,9 @@ func TestTheWorstCaseFitsAScreen(t *testing.T) {
 	contains(t, s.text(false), "and 95 more, which --full shows")
 	contains(t, s.text(true), "Each of sick99-[1-100]", "Pool new99", "calm99")
 }
+
+func TestOnlyACallerWithGrantsIsToldOfHiddenPools(t *testing.T) {
+	contains(t, survey{}.text(false), "no pool that you may see")
+	viewer := &provisionrv1.GetClusterResponse{Caller: &provisionrv1.Caller{Role: provisionrv1.Role_ROLE_VIEWER}}
+	contains(t, survey{info: viewer}.text(false), "no pools yet")
+}

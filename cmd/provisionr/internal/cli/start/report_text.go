@@ -40,7 +40,7 @@ func (r report) write(w io.Writer, full bool) {
 	fmt.Fprintf(s, "Cluster %s: %d of %s ready in %s\n", r.Cluster, ready, text.Count(int(size), "machine"), text.Count(len(r.Pools), "pool"))
 	s.concerns(r.Concerns)
 	s.changes(r.Changing)
-	s.pools(r.Pools)
+	s.pools(r.Pools, r.partial)
 }
 
 // section prints a title, and as many of n entries as may be shown.
@@ -99,9 +99,13 @@ func (s screen) changes(items []item) {
 	})
 }
 
-func (s screen) pools(pools []poolLine) {
+func (s screen) pools(pools []poolLine, partial bool) {
+	if len(pools) == 0 && partial {
+		fmt.Fprintln(s, "\nThere is no pool that you may see. `provisionr whoami` shows your grants.")
+		return
+	}
 	if len(pools) == 0 {
-		fmt.Fprintln(s, "\nThere is no pool that you may see. `provisionr init` writes a manifest for one.")
+		fmt.Fprintln(s, "\nThere are no pools yet. `provisionr init` writes a manifest for one.")
 		return
 	}
 	if len(pools) > maxPools {
