@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/agent/identity"
 	"github.com/provisionr/provisionr/agent/link"
 	"github.com/provisionr/provisionr/agent/programs"
+	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/agent/secrets"
 	"github.com/provisionr/provisionr/agent/task"
@@ -76,6 +77,8 @@ type Parts struct {
 	Facts func(*host.Host) *agentv1.Facts
 	// Filesystems measures the root file system and the listed ones, for the facts. Optional.
 	Filesystems func(*host.Host, []*agentv1.Filesystem) []*agentv1.FilesystemUsage
+	// Updates lists the pending package updates. Optional.
+	Updates *pkg.Updates
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// Commands runs operators' commands. If nil, all are refused.

@@ -46,6 +46,14 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		answer.Kind = &agentv1.Answer_Reached{Reached: &agentv1.ReachList{Reached: a.probe(ctx, kind.Probe)}}
 	case *agentv1.Ask_Measure:
 		answer.Kind = &agentv1.Answer_Measurement{Measurement: a.measure(ctx, kind.Measure)}
+		if kind.Measure.GetUpdates() {
+			answer.GetMeasurement().Updates = a.countUpdates(ctx)
+		}
+	case *agentv1.Ask_ListUpdates:
+		var list *agentv1.UpdateList
+		if list, err = a.listUpdates(ctx, kind.ListUpdates); err == nil {
+			answer.Kind = &agentv1.Answer_Updates{Updates: list}
+		}
 	case *agentv1.Ask_Preview:
 		var result *agentv1.PreviewResult
 		if result, err = a.preview(ctx, kind.Preview); err == nil {

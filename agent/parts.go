@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/reclaim"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
+	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/agent/resource/resolver"
 	"github.com/provisionr/provisionr/agent/stub"
 	"github.com/provisionr/provisionr/agent/transfer"
@@ -44,7 +45,8 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last})
 		},
-		Stub: names,
+		Stub:    names,
+		Updates: pkg.NewUpdates(h),
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},

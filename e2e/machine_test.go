@@ -43,6 +43,7 @@ func TestMachine(t *testing.T) {
 		d.system = system{"13", "trixie"}
 	}
 	t.Run("killed in mid-boot", func(t *testing.T) { d.killedInBoot(t) })
+	t.Run("an older package", func(t *testing.T) { d.findsOlderPackage(t) })
 	t.Run("server killed in mid-apply", func(t *testing.T) { d.killedInApply(t) })
 	t.Run("without servers", func(t *testing.T) { d.withoutServers(t) })
 	t.Run("a source of time that is off by 10 s", func(t *testing.T) { d.shiftedTime(t) })

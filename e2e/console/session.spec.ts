@@ -76,7 +76,7 @@ test("a viewer cannot submit an approval form", async ({ admin: page, expectedEr
 test("an operator of one pool sees only that pool", async ({ page }) => {
   await signIn(page, newToken("operator", "--pool", "db").secret);
   await expect(page.locator("#pools h2")).toHaveText(["db"]);
-  await expect(page.locator(".sidebar nav a")).toHaveText(["Overview", "Pools", "Machines", "Events", "API reference"]);
+  await expect(page.locator(".sidebar nav a")).toHaveText(["Overview", "Pools", "Machines", "Events", "Updates", "API reference"]);
   expect((await page.request.get("/machines/zk-1")).status()).toBe(403);
   await follow(page, /^db-1:/);
   await follow(page, "Reboot");

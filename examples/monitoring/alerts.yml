@@ -164,3 +164,25 @@ groups:
         annotations:
           summary: Less than 5% of {{ $labels.mountpoint }} is free on {{ $labels.instance }}.
           description: Run `provisionr exec {{ $labels.instance }} -- df -h`.
+      # An agent that restarts leaves a gap in its counts, which must not begin the day anew.
+      - alert: ProvisionrSecurityUpdatesPending
+        expr: count by (pool) (last_over_time(provisionr_machine_security_updates_pending[15m]) > 0)
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: Pool {{ $labels.pool }} has had security updates pending for a day, now on {{ $value }} of its machines.
+          description: Run `provisionr updates {{ $labels.pool }} --security`.
+      - alert: ProvisionrRestartsPending
+        expr: count by (pool) (last_over_time(provisionr_machine_restarts_pending[15m]) > 0)
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: Services in pool {{ $labels.pool }} have run replaced code for a day.
+          description: Run `provisionr updates {{ $labels.pool }}`, and restart the units that it names.
+      - alert: ProvisionrUpdatesUnknown
+        expr: count by (pool) (provisionr_machine_updates_known == 0)
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: Pool {{ $labels.pool }} has machines whose pending updates are unknown.
+          description: Run `provisionr updates {{ $labels.pool }}`, which says why.

@@ -63,3 +63,20 @@ tests:
           - {labels: '{alertname="ProvisionrAgentDown"}', value: 1}
           - {labels: '{alertname="ProvisionrClockSkew"}', value: 1}
           - {labels: '{alertname="ProvisionrDiskAlmostFull"}', value: 1}
+  # Updates have a day to be installed, as they are in the pool db.
+  - interval: 5m
+    input_series:
+      - {series: 'provisionr_machine_security_updates_pending{pool="web"}', values: 2x100 stale 2x200}
+      - {series: 'provisionr_machine_security_updates_pending{pool="db"}', values: 2x100 0x200}
+      - {series: 'provisionr_machine_restarts_pending{pool="web"}', values: 1x300}
+      - {series: 'provisionr_machine_updates_known{pool="web"}', values: 0x300}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", pool!=""}
+        eval_time: 23h
+        exp_samples: []
+      - expr: count by (alertname, pool) (ALERTS{alertstate="firing", pool!=""})
+        eval_time: 24h10m
+        exp_samples:
+          - {labels: '{alertname="ProvisionrSecurityUpdatesPending", pool="web"}', value: 1}
+          - {labels: '{alertname="ProvisionrRestartsPending", pool="web"}', value: 1}
+          - {labels: '{alertname="ProvisionrUpdatesUnknown", pool="web"}', value: 1}

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/plantext"
 	"github.com/provisionr/provisionr/internal/runplan"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/updates"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -69,6 +70,12 @@ func tone(state string) string {
 		return "warn"
 	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "changing", "settling", "undoing":
 		return "busy"
+	case updates.Older, updates.Security:
+		return "bad"
+	case updates.Pending, updates.Restart:
+		return "warn"
+	case updates.None, updates.NoSecurity, updates.NotOlder:
+		return "good"
 	}
 	return "idle"
 }

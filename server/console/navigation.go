@@ -25,6 +25,7 @@ func (r *request) navigation() navigation {
 			section("Network", "/network", provisionrv1.VpnService_ListVpns_FullMethodName),
 			section("Names", "/names", provisionrv1.InfraService_ListRecords_FullMethodName),
 			section("Secrets", "/secrets", provisionrv1.SecretService_ListSecrets_FullMethodName),
+			[]link{{Text: "Updates", URL: "/updates"}},
 			section("Cloud ledger", "/ledger", provisionrv1.InfraService_AuditProvider_FullMethodName),
 		)},
 		{"Administration", slices.Concat(

@@ -28,6 +28,7 @@ func pages() map[string]handler {
 		"/machines/{name}/events":    machineTab(machineEvents),
 		"/machines/{name}/logs":      machineTab(machineLogs),
 		"/machines/{name}/exec":      execPage(machineAlone),
+		"/updates":                   updatesPage,
 		"/workflows":                 workflowsPage,
 		"/workflows/{name}":          workflowPage,
 		"/runs/{name}":               runPage,

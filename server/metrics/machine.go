@@ -81,12 +81,13 @@ func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	sent := time.Now()
-	answer, err := m.config.Ask(ctx, machineID, &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{}}})
+	answer, err := m.config.Ask(ctx, machineID, &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{Updates: true}}})
 	roundTrip := time.Since(sent)
 	// An agent of an older release answers that it cannot measure.
 	up = err == nil || errs.Is(err, errs.Conflict)
 	out.add("machine_agent_up", "Whether the agent answered this scrape.", oneIf(up))
 	got := answer.GetMeasurement()
+	collectUpdates(out, got.GetUpdates())
 	if got == nil {
 		return up
 	}

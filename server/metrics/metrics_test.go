@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/dnsserver"
@@ -95,7 +96,8 @@ func newRig(t *testing.T) *rig {
 		DNS:       func() []dnsserver.Stats { return []dnsserver.Stats{{Queries: 1}, {Queries: 2}} },
 		Ask: func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
 			return &agentv1.Answer{Kind: &agentv1.Answer_Measurement{Measurement: &agentv1.Measurement{
-				Time: timestamppb.New(time.Now().Add(-time.Minute)), Filesystems: []*agentv1.FilesystemUsage{{Path: "/\"\n", Inodes: 10}, {Path: "/\"\n"}},
+				Updates: &agentv1.UpdateList{ListsAge: durationpb.New(time.Hour)},
+				Time:    timestamppb.New(time.Now().Add(-time.Minute)), Filesystems: []*agentv1.FilesystemUsage{{Path: "/\"\n", Inodes: 10}, {Path: "/\"\n"}},
 			}}}, nil
 		},
 	})
@@ -226,6 +228,19 @@ func TestPromtool(t *testing.T) {
 		cmd.Dir, cmd.Stdin = examples, strings.NewReader(served)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", args, err, out)
+		}
+	}
+}
+
+func TestUnknownUpdatesAreNotZero(t *testing.T) {
+	r := newRig(t)
+	r.get("web", "/metrics/machines/web-1", http.StatusOK, "updates_known 1", "security_updates_pending 0")
+	for _, list := range []*agentv1.UpdateList{nil, {ListsAge: durationpb.New(200 * time.Hour)}} {
+		r.config.Ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+			return &agentv1.Answer{Kind: &agentv1.Answer_Measurement{Measurement: &agentv1.Measurement{Updates: list}}}, nil
+		}
+		if body := r.get("web", "/metrics/machines/web-1", http.StatusOK, "updates_known 0"); strings.Contains(body, "updates_pending") {
+			t.Errorf("%v has a count:\n%s", list, body)
 		}
 	}
 }

@@ -2656,6 +2656,47 @@ paths:
       tags:
         - Access
       x-role: admin
+  /v1/updates:
+    get:
+      description: GetUpdates asks agents for their pending updates, or for the versions of one package. It asks only machines that the caller may see, refreshes no package lists and stores nothing.
+      operationId: GetUpdates
+      parameters:
+        - description: 'Each is a machine''s name or id, pool/NAME, or all. Default: all machines that the caller may see.'
+          in: query
+          name: selectors
+          schema:
+            items:
+              type: string
+            type: array
+        - description: Lists the installed packages that have this name or are built from this source package, with or without an update.
+          in: query
+          name: package
+          schema:
+            type: string
+        - description: Compares those packages with a version, in the order of each machine's distribution. If it has no epoch, theirs are ignored.
+          in: query
+          name: olderThan
+          schema:
+            type: string
+        - description: Leaves out updates that are not security updates.
+          in: query
+          name: security
+          schema:
+            type: boolean
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GetUpdatesResponse'
+          description: Success.
+      tags:
+        - Machine
+      x-role: viewer
   /v1/users:
     get:
       operationId: ListUsers
@@ -7950,6 +7991,26 @@ components:
         - publicKeys
         - domains
       type: object
+    GetUpdatesResponse:
+      properties:
+        machines:
+          description: Every selected machine that has been launched, whether or not it answered.
+          items:
+            $ref: '#/components/schemas/MachineUpdates'
+          type: array
+        packages:
+          description: At most 20,000 entries with 1,000,000 names of machines, and 2,000 entries of each machine.
+          items:
+            $ref: '#/components/schemas/PackageUpdate'
+          type: array
+        truncated:
+          description: True if packages lacks entries or names. The states and counts of machines are complete regardless.
+          type: boolean
+      required:
+        - machines
+        - packages
+        - truncated
+      type: object
     GetUserDataResponse:
       properties:
         redacted:
@@ -10138,6 +10199,51 @@ components:
             - type: "null"
           description: Waits for a condition.
       type: object
+    MachineUpdates:
+      description: MachineUpdates is one machine's answer.
+      properties:
+        listsAge:
+          description: The age of the oldest package list. Absent if there is none.
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        machine:
+          type: string
+        pending:
+          description: The packages with an update, and those of them with a security update.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        pool:
+          type: string
+        rebootRequired:
+          type: boolean
+        restarts:
+          description: The first 32 units that run a replaced program or library, of whichever package.
+          items:
+            $ref: '#/components/schemas/PendingRestart'
+          type: array
+        security:
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
+        state:
+          description: The first that applies of "older", "security update pending", "update pending", "unknown", "not installed", "restart pending", "not older", "no security update pending" and "no update pending". With olderThan, pending updates do not affect it.
+          type: string
+        unknown:
+          description: Why the answer is missing or may be incomplete.
+          type: string
+      required:
+        - machine
+        - pool
+        - state
+        - unknown
+        - pending
+        - security
+        - restarts
+        - rebootRequired
+      type: object
     MachineUsage:
       description: MachineUsage is what a machine uses now. What its agent cannot measure is unset.
       properties:
@@ -11586,6 +11692,42 @@ components:
       required:
         - name
       type: object
+    PackageUpdate:
+      description: PackageUpdate is one version of a binary package, with the machines that have it.
+      properties:
+        available:
+          description: The version of the pending update, if any.
+          type: string
+        held:
+          description: True if a hold or a pin keeps the update from being installed.
+          type: boolean
+        installed:
+          type: string
+        machines:
+          items:
+            type: string
+          type: array
+        name:
+          type: string
+        older:
+          description: True if the installed version is below olderThan.
+          type: boolean
+        security:
+          description: True if a newer version is in a security suite (apt) or a security advisory (dnf).
+          type: boolean
+        source:
+          description: The source package.
+          type: string
+      required:
+        - name
+        - source
+        - installed
+        - available
+        - security
+        - held
+        - older
+        - machines
+      type: object
     PauseRolloutBody:
       additionalProperties: false
       properties:
@@ -11616,6 +11758,17 @@ components:
           type:
             - string
             - "null"
+      type: object
+    PendingRestart:
+      properties:
+        file:
+          description: One of the replaced files that it runs.
+          type: string
+        unit:
+          type: string
+      required:
+        - unit
+        - file
       type: object
     Phase:
       description: Phase is a stage in a machine's lifecycle.

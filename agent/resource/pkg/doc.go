@@ -20,6 +20,8 @@
 //   - In a baked image the units of new packages are not enabled, so that they do not start at its first boot either (image.go).
 //   - Every command has a timeout, which kills its process group.
 //
+// [Updates] is no resource: it tells a server which updates are pending.
+//
 // # Power cuts
 //
 // apt-get resolves, installs and runs its hooks, and dpkg syncs each file. Only while [cloudinit.FirstBootPath] shows that the machine

@@ -1670,6 +1670,7 @@ type Ask struct {
 	//	*Ask_Probe
 	//	*Ask_Preview
 	//	*Ask_ListResources
+	//	*Ask_ListUpdates
 	//	*Ask_Upgrade
 	//	*Ask_Reboot
 	//	*Ask_Examine
@@ -1752,6 +1753,15 @@ func (x *Ask) GetListResources() *ListResources {
 	return nil
 }
 
+func (x *Ask) GetListUpdates() *ListUpdates {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_ListUpdates); ok {
+			return x.ListUpdates
+		}
+	}
+	return nil
+}
+
 func (x *Ask) GetUpgrade() *Upgrade {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_Upgrade); ok {
@@ -1822,6 +1832,10 @@ type Ask_ListResources struct {
 	ListResources *ListResources `protobuf:"bytes,21,opt,name=list_resources,json=listResources,proto3,oneof"`
 }
 
+type Ask_ListUpdates struct {
+	ListUpdates *ListUpdates `protobuf:"bytes,30,opt,name=list_updates,json=listUpdates,proto3,oneof"`
+}
+
 type Ask_Upgrade struct {
 	Upgrade *Upgrade `protobuf:"bytes,4,opt,name=upgrade,proto3,oneof"`
 }
@@ -1852,6 +1866,8 @@ func (*Ask_Preview) isAsk_Kind() {}
 
 func (*Ask_ListResources) isAsk_Kind() {}
 
+func (*Ask_ListUpdates) isAsk_Kind() {}
+
 func (*Ask_Upgrade) isAsk_Kind() {}
 
 func (*Ask_Reboot) isAsk_Kind() {}
@@ -1874,6 +1890,7 @@ type Answer struct {
 	//	*Answer_Reached
 	//	*Answer_Preview
 	//	*Answer_Resources
+	//	*Answer_Updates
 	//	*Answer_Examination
 	//	*Answer_Task
 	//	*Answer_Output
@@ -1961,6 +1978,15 @@ func (x *Answer) GetResources() *ResourceList {
 	return nil
 }
 
+func (x *Answer) GetUpdates() *UpdateList {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Updates); ok {
+			return x.Updates
+		}
+	}
+	return nil
+}
+
 func (x *Answer) GetExamination() *Examination {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Examination); ok {
@@ -2014,6 +2040,10 @@ type Answer_Resources struct {
 	Resources *ResourceList `protobuf:"bytes,21,opt,name=resources,proto3,oneof"`
 }
 
+type Answer_Updates struct {
+	Updates *UpdateList `protobuf:"bytes,30,opt,name=updates,proto3,oneof"`
+}
+
 type Answer_Examination struct {
 	Examination *Examination `protobuf:"bytes,5,opt,name=examination,proto3,oneof"`
 }
@@ -2036,6 +2066,8 @@ func (*Answer_Preview) isAnswer_Kind() {}
 
 func (*Answer_Resources) isAnswer_Kind() {}
 
+func (*Answer_Updates) isAnswer_Kind() {}
+
 func (*Answer_Examination) isAnswer_Kind() {}
 
 func (*Answer_Task) isAnswer_Kind() {}
@@ -2048,7 +2080,9 @@ func (*Answer_Measurement) isAnswer_Kind() {}
 type Measure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also measure CPU use and the services, which takes a moment.
-	Activity      bool `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"`
+	Activity bool `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"`
+	// Also count the pending updates.
+	Updates       bool `protobuf:"varint,5,opt,name=updates,proto3" json:"updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2090,6 +2124,13 @@ func (x *Measure) GetActivity() bool {
 	return false
 }
 
+func (x *Measure) GetUpdates() bool {
+	if x != nil {
+		return x.Updates
+	}
+	return false
+}
+
 type Measurement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machine's clock.
@@ -2105,6 +2146,8 @@ type Measurement struct {
 	Cpus          uint32          `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	UptimeSeconds uint64          `protobuf:"varint,8,opt,name=uptime_seconds,json=uptimeSeconds,proto3" json:"uptime_seconds,omitempty"`
 	Services      []*UnitActivity `protobuf:"bytes,9,rep,name=services,proto3" json:"services,omitempty"`
+	// Set if updates were asked for and the agent has counted them recently. It lists no packages.
+	Updates       *UpdateList `protobuf:"bytes,13,opt,name=updates,proto3" json:"updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2198,6 +2241,13 @@ func (x *Measurement) GetUptimeSeconds() uint64 {
 func (x *Measurement) GetServices() []*UnitActivity {
 	if x != nil {
 		return x.Services
+	}
+	return nil
+}
+
+func (x *Measurement) GetUpdates() *UpdateList {
+	if x != nil {
+		return x.Updates
 	}
 	return nil
 }
@@ -9387,7 +9437,7 @@ var File_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x14agent/v1/agent.proto\x12\bagent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"&\n" +
+	"\x14agent/v1/agent.proto\x12\bagent.v1\x1a\x16agent/v1/updates.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"&\n" +
 	"\x0eConfirmRequest\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\rR\x05ports\"<\n" +
 	"\x0fConfirmResponse\x12)\n" +
@@ -9472,12 +9522,13 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03ask\x12*\n" +
 	"\x06update\x18\n" +
 	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06updateB\x06\n" +
-	"\x04kind\"\xcf\x03\n" +
+	"\x04kind\"\x8b\x04\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
 	"\apreview\x18\x03 \x01(\v2\x11.agent.v1.PreviewH\x00R\apreview\x12@\n" +
-	"\x0elist_resources\x18\x15 \x01(\v2\x17.agent.v1.ListResourcesH\x00R\rlistResources\x12-\n" +
+	"\x0elist_resources\x18\x15 \x01(\v2\x17.agent.v1.ListResourcesH\x00R\rlistResources\x12:\n" +
+	"\flist_updates\x18\x1e \x01(\v2\x15.agent.v1.ListUpdatesH\x00R\vlistUpdates\x12-\n" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
@@ -9485,20 +9536,22 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vread_output\x18\b \x01(\v2\x14.agent.v1.ReadOutputH\x00R\n" +
 	"readOutput\x12-\n" +
 	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasureB\x06\n" +
-	"\x04kind\"\xa6\x03\n" +
+	"\x04kind\"\xd8\x03\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
 	"\areached\x18\x03 \x01(\v2\x13.agent.v1.ReachListH\x00R\areached\x123\n" +
 	"\apreview\x18\x04 \x01(\v2\x17.agent.v1.PreviewResultH\x00R\apreview\x126\n" +
-	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x129\n" +
+	"\tresources\x18\x15 \x01(\v2\x16.agent.v1.ResourceListH\x00R\tresources\x120\n" +
+	"\aupdates\x18\x1e \x01(\v2\x14.agent.v1.UpdateListH\x00R\aupdates\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
 	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x129\n" +
 	"\vmeasurement\x18\x14 \x01(\v2\x15.agent.v1.MeasurementH\x00R\vmeasurementB\x06\n" +
-	"\x04kind\"%\n" +
+	"\x04kind\"?\n" +
 	"\aMeasure\x12\x1a\n" +
-	"\bactivity\x18\x01 \x01(\bR\bactivity\"\x83\x03\n" +
+	"\bactivity\x18\x01 \x01(\bR\bactivity\x12\x18\n" +
+	"\aupdates\x18\x05 \x01(\bR\aupdates\"\xb3\x03\n" +
 	"\vMeasurement\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04load\x18\x02 \x01(\x01R\x04load\x12!\n" +
@@ -9508,7 +9561,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bcpu_busy\x18\x06 \x01(\x01H\x00R\acpuBusy\x88\x01\x01\x12\x12\n" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12%\n" +
 	"\x0euptime_seconds\x18\b \x01(\x04R\ruptimeSeconds\x122\n" +
-	"\bservices\x18\t \x03(\v2\x16.agent.v1.UnitActivityR\bservicesB\v\n" +
+	"\bservices\x18\t \x03(\v2\x16.agent.v1.UnitActivityR\bservices\x12.\n" +
+	"\aupdates\x18\r \x01(\v2\x14.agent.v1.UpdateListR\aupdatesB\v\n" +
 	"\t_cpu_busy\"\x9e\x01\n" +
 	"\fUnitActivity\x12\x12\n" +
 	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x14\n" +
@@ -10415,7 +10469,9 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	nil,                            // 119: agent.v1.Timer.EnvironmentEntry
 	nil,                            // 120: agent.v1.Ssh.SettingsEntry
 	(*timestamppb.Timestamp)(nil),  // 121: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 122: google.protobuf.Duration
+	(*ListUpdates)(nil),            // 122: agent.v1.ListUpdates
+	(*UpdateList)(nil),             // 123: agent.v1.UpdateList
+	(*durationpb.Duration)(nil),    // 124: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
@@ -10442,143 +10498,146 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
 	33,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	35,  // 24: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	36,  // 25: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	45,  // 26: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	37,  // 27: agent.v1.Ask.task:type_name -> agent.v1.Task
-	41,  // 28: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	25,  // 29: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	29,  // 30: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	32,  // 31: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	34,  // 32: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	46,  // 33: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	38,  // 34: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	42,  // 35: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	26,  // 36: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	121, // 37: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	28,  // 38: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	27,  // 39: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	121, // 40: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
-	5,   // 41: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	51,  // 42: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	58,  // 43: agent.v1.Preview.components:type_name -> agent.v1.Component
-	103, // 44: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	103, // 45: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	109, // 46: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	122, // 47: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	122, // 48: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	110, // 49: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	40,  // 50: agent.v1.Task.masks:type_name -> agent.v1.Mask
-	44,  // 51: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	121, // 52: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	121, // 53: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	39,  // 54: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
-	40,  // 55: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	122, // 56: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	43,  // 57: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	48,  // 58: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	47,  // 59: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	122, // 60: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	121, // 61: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	121, // 62: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 63: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	56,  // 64: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	55,  // 65: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	56,  // 66: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	55,  // 67: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	53,  // 68: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	96,  // 69: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	121, // 70: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	67,  // 71: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	111, // 72: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	62,  // 73: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	112, // 74: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	60,  // 75: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	64,  // 76: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	59,  // 77: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	68,  // 78: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	74,  // 79: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	75,  // 80: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	85,  // 81: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	88,  // 82: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	122, // 83: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	89,  // 84: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	92,  // 85: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	113, // 86: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	76,  // 87: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	77,  // 88: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	78,  // 89: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	114, // 90: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	79,  // 91: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	80,  // 92: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	81,  // 93: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	82,  // 94: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	84,  // 95: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 96: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	48,  // 97: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	71,  // 98: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	72,  // 99: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	73,  // 100: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	115, // 101: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	69,  // 102: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	116, // 103: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	117, // 104: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	122, // 105: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	122, // 106: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	122, // 107: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	121, // 108: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	118, // 109: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	122, // 110: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	119, // 111: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	122, // 112: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	120, // 113: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	83,  // 114: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	86,  // 115: agent.v1.File.parts:type_name -> agent.v1.Parts
-	87,  // 116: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	90,  // 117: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	90,  // 118: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	91,  // 119: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	93,  // 120: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	94,  // 121: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	122, // 122: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	96,  // 123: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	102, // 124: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	103, // 125: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	100, // 126: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	99,  // 127: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	98,  // 128: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	61,  // 129: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 130: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 131: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	70,  // 132: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 133: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	99,  // 134: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	121, // 135: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	99,  // 136: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	122, // 137: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 138: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 139: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 140: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 141: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 142: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 143: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 144: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 145: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 146: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 147: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 148: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 149: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 150: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 151: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 152: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 153: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 154: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 155: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	147, // [147:156] is the sub-list for method output_type
-	138, // [138:147] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	122, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	35,  // 25: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	36,  // 26: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	45,  // 27: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	37,  // 28: agent.v1.Ask.task:type_name -> agent.v1.Task
+	41,  // 29: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	25,  // 30: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	29,  // 31: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	32,  // 32: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	34,  // 33: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	123, // 34: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	46,  // 35: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	38,  // 36: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	42,  // 37: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	26,  // 38: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	121, // 39: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	28,  // 40: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	27,  // 41: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	123, // 42: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	121, // 43: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	5,   // 44: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	51,  // 45: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	58,  // 46: agent.v1.Preview.components:type_name -> agent.v1.Component
+	103, // 47: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	103, // 48: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	109, // 49: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	124, // 50: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	124, // 51: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	110, // 52: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	40,  // 53: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	44,  // 54: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	121, // 55: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	121, // 56: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	39,  // 57: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	40,  // 58: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	124, // 59: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	43,  // 60: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	48,  // 61: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	47,  // 62: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	124, // 63: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	121, // 64: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	121, // 65: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 66: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	56,  // 67: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	55,  // 68: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	56,  // 69: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	55,  // 70: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	53,  // 71: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	96,  // 72: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	121, // 73: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	67,  // 74: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	111, // 75: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	62,  // 76: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	112, // 77: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	60,  // 78: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	64,  // 79: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	59,  // 80: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	68,  // 81: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	74,  // 82: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	75,  // 83: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	85,  // 84: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	88,  // 85: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	124, // 86: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	89,  // 87: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	92,  // 88: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	113, // 89: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	76,  // 90: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	77,  // 91: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	78,  // 92: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	114, // 93: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	79,  // 94: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	80,  // 95: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	81,  // 96: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	82,  // 97: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	84,  // 98: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 99: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	48,  // 100: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	71,  // 101: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	72,  // 102: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	73,  // 103: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	115, // 104: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	69,  // 105: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	116, // 106: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	117, // 107: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	124, // 108: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	124, // 109: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	124, // 110: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	121, // 111: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	118, // 112: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	124, // 113: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	119, // 114: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	124, // 115: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	120, // 116: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	83,  // 117: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	86,  // 118: agent.v1.File.parts:type_name -> agent.v1.Parts
+	87,  // 119: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	90,  // 120: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	90,  // 121: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	91,  // 122: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	93,  // 123: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	94,  // 124: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	124, // 125: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	96,  // 126: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	102, // 127: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	103, // 128: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	100, // 129: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	99,  // 130: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	98,  // 131: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	61,  // 132: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 133: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 134: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	70,  // 135: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 136: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	99,  // 137: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	121, // 138: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	99,  // 139: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	124, // 140: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 141: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 142: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 143: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 144: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 145: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 146: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 147: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 148: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 149: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 150: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 151: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 152: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 153: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 154: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 155: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 156: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 157: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 158: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	150, // [150:159] is the sub-list for method output_type
+	141, // [141:150] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10586,6 +10645,7 @@ func file_agent_v1_agent_proto_init() {
 	if File_agent_v1_agent_proto != nil {
 		return
 	}
+	file_agent_v1_updates_proto_init()
 	file_agent_v1_agent_proto_msgTypes[18].OneofWrappers = []any{
 		(*AgentMessage_Hello)(nil),
 		(*AgentMessage_Want)(nil),
@@ -10610,6 +10670,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
 		(*Ask_ListResources)(nil),
+		(*Ask_ListUpdates)(nil),
 		(*Ask_Upgrade)(nil),
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
@@ -10621,6 +10682,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Reached)(nil),
 		(*Answer_Preview)(nil),
 		(*Answer_Resources)(nil),
+		(*Answer_Updates)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
 		(*Answer_Output)(nil),

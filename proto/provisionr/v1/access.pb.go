@@ -86,7 +86,7 @@ type MethodScope int32
 const (
 	// The method needs its role on the whole cluster. This is the default, so that a new method fails closed.
 	MethodScope_METHOD_SCOPE_UNSPECIFIED MethodScope = 0
-	// It reveals nothing about any pool.
+	// It reveals nothing about any pool, or its handler looks only at the caller's pools.
 	MethodScope_METHOD_SCOPE_NO_POOL MethodScope = 1
 	// It reads many pools. The rows of those that the caller may not see are removed.
 	MethodScope_METHOD_SCOPE_FILTERED MethodScope = 2

@@ -11356,7 +11356,7 @@ var File_provisionr_v1_services_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
-	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1aprovisionr/v1/change.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
+	"\x1cprovisionr/v1/services.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1aprovisionr/v1/change.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1aprovisionr/v1/object.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1bprovisionr/v1/updates.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\x9a\x01\n" +
 	"\x13PlanMachinesRequest\x12:\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\aobjects\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x123\n" +
@@ -12268,13 +12268,15 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x89\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x84\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x8b\x10\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xfb\x10\n" +
 	"\x0eMachineService\x12u\n" +
 	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12k\n" +
 	"\n" +
 	"GetMachine\x12 .provisionr.v1.GetMachineRequest\x1a\x16.provisionr.v1.Machine\"#\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15\x12\x13/v1/machines/{name}\x12\x86\x01\n" +
 	"\rListResources\x12 .provisionr.v1.GetMachineRequest\x1a$.provisionr.v1.ListResourcesResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/machines/{name}/resources\x12{\n" +
-	"\x0fGetMachineUsage\x12 .provisionr.v1.GetMachineRequest\x1a\x1b.provisionr.v1.MachineUsage\")\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1b\x12\x19/v1/machines/{name}/usage\x12w\n" +
+	"\x0fGetMachineUsage\x12 .provisionr.v1.GetMachineRequest\x1a\x1b.provisionr.v1.MachineUsage\")\xa8\xed\x18\x01\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1b\x12\x19/v1/machines/{name}/usage\x12n\n" +
+	"\n" +
+	"GetUpdates\x12 .provisionr.v1.GetUpdatesRequest\x1a!.provisionr.v1.GetUpdatesResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/updates\x12w\n" +
 	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"#\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12g\n" +
 	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\"$\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
 	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x8b\x01\n" +
@@ -12600,6 +12602,8 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*Token)(nil),                      // 210: provisionr.v1.Token
 	(Role)(0),                          // 211: provisionr.v1.Role
 	(*Origin)(nil),                     // 212: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),          // 213: provisionr.v1.GetUpdatesRequest
+	(*GetUpdatesResponse)(nil),         // 214: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
 	172, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
@@ -12797,180 +12801,182 @@ var file_provisionr_v1_services_proto_depIdxs = []int32{
 	56,  // 192: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
 	56,  // 193: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
 	56,  // 194: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	61,  // 195: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	62,  // 196: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	52,  // 197: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 198: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 199: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 200: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	49,  // 201: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	56,  // 202: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 203: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	56,  // 204: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 205: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	67,  // 206: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	81,  // 207: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 208: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 209: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	86,  // 210: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	86,  // 211: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	86,  // 212: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	85,  // 213: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	74,  // 214: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	76,  // 215: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	78,  // 216: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	89,  // 217: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	87,  // 218: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	88,  // 219: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	69,  // 220: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	72,  // 221: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	73,  // 222: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	81,  // 223: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	93,  // 224: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	95,  // 225: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	85,  // 226: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	97,  // 227: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	101, // 228: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	102, // 229: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	103, // 230: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	86,  // 231: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	106, // 232: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	108, // 233: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	107, // 234: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	110, // 235: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	112, // 236: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	113, // 237: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	115, // 238: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	117, // 239: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	118, // 240: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	119, // 241: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	119, // 242: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	121, // 243: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	135, // 244: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	142, // 245: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	144, // 246: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	146, // 247: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	138, // 248: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	140, // 249: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	147, // 250: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	148, // 251: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	131, // 252: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	128, // 253: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	133, // 254: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	126, // 255: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	124, // 256: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	159, // 257: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	161, // 258: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	162, // 259: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	154, // 260: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	155, // 261: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	157, // 262: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	164, // 263: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	166, // 264: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	167, // 265: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	149, // 266: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	151, // 267: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	152, // 268: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	7,   // 269: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 270: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 271: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 272: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	178, // 273: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 274: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 275: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 276: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 277: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 278: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 279: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 280: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 281: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 282: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 283: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 284: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 285: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	36,  // 286: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	40,  // 287: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 288: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	55,  // 289: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	176, // 290: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	59,  // 291: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	57,  // 292: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	21,  // 293: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	63,  // 294: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	53,  // 295: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 296: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 297: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 298: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	176, // 299: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	48,  // 300: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	51,  // 301: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	64,  // 302: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	66,  // 303: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	68,  // 304: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	82,  // 305: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	83,  // 306: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	84,  // 307: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	193, // 308: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	194, // 309: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	195, // 310: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 311: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	75,  // 312: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	77,  // 313: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	79,  // 314: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	90,  // 315: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 316: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 317: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	70,  // 318: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 319: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 320: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	92,  // 321: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	94,  // 322: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	96,  // 323: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 324: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	98,  // 325: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 326: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 327: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	104, // 328: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	200, // 329: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 330: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	109, // 331: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	200, // 332: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	111, // 333: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	201, // 334: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	114, // 335: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	116, // 336: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	201, // 337: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	201, // 338: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	120, // 339: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	204, // 340: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	122, // 341: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	136, // 342: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	143, // 343: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	145, // 344: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 345: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	139, // 346: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	141, // 347: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	148, // 348: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 349: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	132, // 350: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	129, // 351: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	134, // 352: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	127, // 353: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	125, // 354: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	160, // 355: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 356: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	163, // 357: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 358: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	156, // 359: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	158, // 360: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	165, // 361: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	168, // 362: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 363: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	150, // 364: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 365: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	153, // 366: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	269, // [269:367] is the sub-list for method output_type
-	171, // [171:269] is the sub-list for method input_type
+	213, // 195: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	61,  // 196: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	62,  // 197: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	52,  // 198: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	44,  // 199: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 200: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 201: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	49,  // 202: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	56,  // 203: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
+	50,  // 204: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	56,  // 205: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	56,  // 206: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	67,  // 207: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	81,  // 208: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	81,  // 209: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	81,  // 210: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	86,  // 211: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	86,  // 212: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	86,  // 213: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	85,  // 214: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	74,  // 215: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	76,  // 216: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	78,  // 217: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	89,  // 218: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	87,  // 219: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	88,  // 220: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	69,  // 221: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	72,  // 222: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	73,  // 223: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	81,  // 224: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	93,  // 225: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	95,  // 226: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	85,  // 227: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	97,  // 228: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	101, // 229: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	102, // 230: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	103, // 231: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	86,  // 232: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	106, // 233: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	108, // 234: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	107, // 235: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	110, // 236: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	112, // 237: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	113, // 238: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	115, // 239: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	117, // 240: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	118, // 241: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	119, // 242: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	119, // 243: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	121, // 244: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	135, // 245: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	142, // 246: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	144, // 247: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	146, // 248: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	138, // 249: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	140, // 250: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	147, // 251: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	148, // 252: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	131, // 253: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	128, // 254: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	133, // 255: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	126, // 256: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	124, // 257: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	159, // 258: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	161, // 259: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	162, // 260: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	154, // 261: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	155, // 262: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	157, // 263: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	164, // 264: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	166, // 265: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	167, // 266: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	149, // 267: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	151, // 268: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	152, // 269: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	7,   // 270: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 271: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 272: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 273: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	178, // 274: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 275: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 276: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 277: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 278: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 279: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 280: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 281: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 282: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 283: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 284: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 285: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 286: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	36,  // 287: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	40,  // 288: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 289: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	55,  // 290: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	176, // 291: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	59,  // 292: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	57,  // 293: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	214, // 294: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	21,  // 295: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	63,  // 296: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	53,  // 297: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	45,  // 298: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 299: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 300: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	176, // 301: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	48,  // 302: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	51,  // 303: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	64,  // 304: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	66,  // 305: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	68,  // 306: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	82,  // 307: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	83,  // 308: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	84,  // 309: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	193, // 310: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	194, // 311: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	195, // 312: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 313: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	75,  // 314: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	77,  // 315: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	79,  // 316: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	90,  // 317: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 318: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 319: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	70,  // 320: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 321: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 322: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	92,  // 323: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	94,  // 324: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	96,  // 325: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 326: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	98,  // 327: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 328: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 329: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	104, // 330: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	200, // 331: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 332: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	109, // 333: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	200, // 334: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	111, // 335: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	201, // 336: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	114, // 337: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	116, // 338: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	201, // 339: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	201, // 340: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	120, // 341: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	204, // 342: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	122, // 343: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	136, // 344: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	143, // 345: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	145, // 346: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 347: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	139, // 348: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	141, // 349: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	148, // 350: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 351: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	132, // 352: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	129, // 353: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	134, // 354: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	127, // 355: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	125, // 356: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	160, // 357: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 358: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	163, // 359: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 360: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	156, // 361: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	158, // 362: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	165, // 363: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	168, // 364: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 365: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	150, // 366: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	21,  // 367: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	153, // 368: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	270, // [270:369] is the sub-list for method output_type
+	171, // [171:270] is the sub-list for method input_type
 	171, // [171:171] is the sub-list for extension type_name
 	171, // [171:171] is the sub-list for extension extendee
 	0,   // [0:171] is the sub-list for field type_name
@@ -12992,6 +12998,7 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_object_proto_init()
 	file_provisionr_v1_pool_proto_init()
+	file_provisionr_v1_updates_proto_init()
 	file_provisionr_v1_vpn_proto_init()
 	file_provisionr_v1_workflow_proto_init()
 	file_provisionr_v1_services_proto_msgTypes[4].OneofWrappers = []any{}

@@ -1023,6 +1023,7 @@ const (
 	MachineService_GetMachine_FullMethodName      = "/provisionr.v1.MachineService/GetMachine"
 	MachineService_ListResources_FullMethodName   = "/provisionr.v1.MachineService/ListResources"
 	MachineService_GetMachineUsage_FullMethodName = "/provisionr.v1.MachineService/GetMachineUsage"
+	MachineService_GetUpdates_FullMethodName      = "/provisionr.v1.MachineService/GetUpdates"
 	MachineService_DeleteMachine_FullMethodName   = "/provisionr.v1.MachineService/DeleteMachine"
 	MachineService_Exec_FullMethodName            = "/provisionr.v1.MachineService/Exec"
 	MachineService_AdoptMachine_FullMethodName    = "/provisionr.v1.MachineService/AdoptMachine"
@@ -1050,6 +1051,9 @@ type MachineServiceClient interface {
 	ListResources(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error)
 	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
 	GetMachineUsage(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineUsage, error)
+	// GetUpdates asks agents for their pending updates, or for the versions of one package. It asks only machines that the caller may
+	// see, refreshes no package lists and stores nothing.
+	GetUpdates(ctx context.Context, in *GetUpdatesRequest, opts ...grpc.CallOption) (*GetUpdatesResponse, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(ctx context.Context, in *DeleteMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1121,6 +1125,16 @@ func (c *machineServiceClient) GetMachineUsage(ctx context.Context, in *GetMachi
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MachineUsage)
 	err := c.cc.Invoke(ctx, MachineService_GetMachineUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) GetUpdates(ctx context.Context, in *GetUpdatesRequest, opts ...grpc.CallOption) (*GetUpdatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetUpdatesResponse)
+	err := c.cc.Invoke(ctx, MachineService_GetUpdates_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1278,6 +1292,9 @@ type MachineServiceServer interface {
 	ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error)
 	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
 	GetMachineUsage(context.Context, *GetMachineRequest) (*MachineUsage, error)
+	// GetUpdates asks agents for their pending updates, or for the versions of one package. It asks only machines that the caller may
+	// see, refreshes no package lists and stores nothing.
+	GetUpdates(context.Context, *GetUpdatesRequest) (*GetUpdatesResponse, error)
 	// DeleteMachine terminates a machine; its pool replaces it.
 	DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error)
 	// Exec runs a command on machines through their agents and streams its output.
@@ -1326,6 +1343,9 @@ func (UnimplementedMachineServiceServer) ListResources(context.Context, *GetMach
 }
 func (UnimplementedMachineServiceServer) GetMachineUsage(context.Context, *GetMachineRequest) (*MachineUsage, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMachineUsage not implemented")
+}
+func (UnimplementedMachineServiceServer) GetUpdates(context.Context, *GetUpdatesRequest) (*GetUpdatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetUpdates not implemented")
 }
 func (UnimplementedMachineServiceServer) DeleteMachine(context.Context, *DeleteMachineRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteMachine not implemented")
@@ -1452,6 +1472,24 @@ func _MachineService_GetMachineUsage_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MachineServiceServer).GetMachineUsage(ctx, req.(*GetMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_GetUpdates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetUpdatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).GetUpdates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_GetUpdates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).GetUpdates(ctx, req.(*GetUpdatesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1680,6 +1718,10 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMachineUsage",
 			Handler:    _MachineService_GetMachineUsage_Handler,
+		},
+		{
+			MethodName: "GetUpdates",
+			Handler:    _MachineService_GetUpdates_Handler,
 		},
 		{
 			MethodName: "DeleteMachine",

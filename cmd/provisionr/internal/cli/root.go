@@ -45,7 +45,7 @@ firewall, services, forward and reverse DNS) and proves that they do.
 Exit codes:
   0    success
   1    an error, a failed or missing proof, a change that was not proven, or a timeout
-  2    plan or diff -f found changes
+  2    plan or diff -f found changes, or updates found some pending
   3    a workflow run was rejected, cancelled or expired
   4    contact was lost while a workflow run continues
   130  interrupted by Ctrl-C
@@ -67,7 +67,7 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		pool.NewPlan, pool.NewApply, pool.NewDiff, pool.NewEdit, pool.NewScale, pool.NewDelete, pool.NewValidate,
 		pool.NewRollout, pool.NewWait, pool.NewDescribe, pool.NewVerify, pool.NewWhy,
 		object.NewGet, object.NewEvents, object.NewExplain, workflow.New, backup.New, network.NewDNS, network.NewReach,
-		machine.New, machine.NewExec, machine.NewLogs, machine.NewCopy, machine.NewSSH, machine.NewConsole, machine.NewInventory,
+		machine.New, machine.NewExec, machine.NewLogs, machine.NewCopy, machine.NewSSH, machine.NewConsole, machine.NewInventory, machine.NewUpdates,
 		cluster.NewProvider, cluster.NewAgents, cluster.NewAudit,
 	} {
 		add(root, "main", c(o))

@@ -1,0 +1,55 @@
+package starts
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// maxUnits and maxName bound the result of UnitsWithReplacedCode.
+const maxUnits, maxName = 256, 255
+
+// UnitsWithReplacedCode returns the services and scopes in which any process runs a replaced file, by name.
+func UnitsWithReplacedCode(h *host.Host) (units []*agentv1.ReplacedCode, err error) {
+	pids, err := conffile.Dirs(h, "/proc", "[0-9]*")
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the processes: %w", err)
+	}
+	files := map[string]string{}
+	for _, name := range pids {
+		groups, _ := h.ReadFile("/proc/" + name + "/cgroup") // The process may have exited.
+		unit := unitOf(string(groups))
+		pid, err := strconv.Atoi(name)
+		if err != nil || unit == "" || files[unit] != "" {
+			continue
+		}
+		file, err := Replaced(h, pid)
+		if err != nil {
+			return nil, fmt.Errorf("cannot tell what %s runs: %w", unit, err)
+		}
+		if file != "" {
+			files[unit] = strings.Clone(file)
+		}
+	}
+	for _, unit := range slices.Sorted(maps.Keys(files))[:min(len(files), maxUnits)] {
+		units = append(units, &agentv1.ReplacedCode{Unit: text.Clip(unit, maxName), File: text.Clip(files[unit], maxName)})
+	}
+	return units, nil
+}
+
+// unitOf returns the outermost unit in a process's control groups (cgroups(7)), or "".
+func unitOf(groups string) string {
+	for name := range strings.FieldsFuncSeq(groups, func(r rune) bool { return r == '/' || r == '\n' }) {
+		if strings.HasSuffix(name, ".service") || strings.HasSuffix(name, ".scope") {
+			return name
+		}
+	}
+	return ""
+}

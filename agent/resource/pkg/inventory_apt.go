@@ -1,0 +1,122 @@
+package pkg
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	debversion "github.com/knqyf263/go-deb-version"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+)
+
+// dpkgFormat is explained in dpkg-query(1).
+const dpkgFormat = `${Package}\t${Architecture}\t${Version}\t${source:Package}\t${source:Version}\t${db:Status-Want}\t${db:Status-Status}\n`
+
+// aptInputs match the files that an inventory depends on.
+var aptInputs = []string{statusPath, updatesPath, packager.ListsDir + "/*_*", "/etc/apt/*", "/etc/apt/*.d/*"}
+
+func aptInventory(ctx context.Context, h *host.Host) (*inventory, error) {
+	out, err := query(ctx, "dpkg-query", "--show", "--showformat", dpkgFormat)
+	if err != nil {
+		return nil, err
+	}
+	in := &inventory{packages: parseDpkgQuery(out), compare: compareDeb, refreshed: aptRefreshed(h)}
+	// Without names for its caches, apt builds them in memory.
+	args := []string{"-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=", "policy"}
+	for _, p := range in.packages {
+		args = append(args, p.name+":"+p.arch)
+	}
+	if out, in.failure = query(ctx, "apt-cache", args...); in.failure == nil {
+		in.addPolicy(out)
+	}
+	return in, nil
+}
+
+func parseDpkgQuery(output string) (packages []item) {
+	for _, f := range rows(output, 7) {
+		if state := f[6]; state != "not-installed" && state != "config-files" {
+			packages = append(packages, item{name: f[0], arch: f[1], version: f[2], source: f[3], sourceVersion: f[4], held: f[5] == "hold"})
+		}
+	}
+	return packages
+}
+
+// newerVersions are those above the installed one: apt's candidate, and the highest in a security suite. Either may be empty.
+type newerVersions struct{ candidate, security string }
+
+// addPolicy adds the updates in the output of apt-cache policy. Unlike a simulated upgrade, that shows a security update that a pin
+// keeps out, or that a later version in another suite includes.
+func (in *inventory) addPolicy(output string) {
+	newer, hasSecurity := parseAptPolicy(output)
+	if !hasSecurity && !in.refreshed.IsZero() {
+		in.caveat = "it has no package list of a security suite"
+	}
+	for i := range in.packages {
+		p := &in.packages[i]
+		// apt names only foreign architectures.
+		if n := cmp.Or(newer[p.name+":"+p.arch], newer[p.name]); n != nil {
+			p.available = strings.Clone(cmp.Or(n.candidate, n.security)) // The output need not stay in memory.
+			p.security = n.security != ""
+			p.held = p.held || n.candidate == ""
+		}
+	}
+}
+
+// parseAptPolicy reads each package's table, which has the highest version first and the sources below each version.
+func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity bool) {
+	newer = map[string]*newerVersions{}
+	current := &newerVersions{}
+	var candidate, version string
+	var above bool
+	for line := range strings.Lines(output) {
+		switch f := strings.Fields(line); {
+		case len(f) == 1:
+			current, above = &newerVersions{}, true
+			newer[strings.TrimSuffix(f[0], ":")] = current
+		case len(f) == 0:
+		case f[0] == "Candidate:":
+			candidate = f[1]
+		case f[0] == "***":
+			above = false
+		case len(f) > 2 && f[len(f)-1] == "Packages": // PRIORITY URI SUITE/COMPONENT ARCHITECTURE Packages
+			security := strings.Contains(f[2], "-security/")
+			hasSecurity = hasSecurity || security
+			if above && security {
+				current.security = cmp.Or(current.security, version)
+			}
+			if above && version == candidate {
+				current.candidate = version
+			}
+		default:
+			version = f[0]
+		}
+	}
+	return newer, hasSecurity
+}
+
+// aptRefreshed relies on apt changing the ctime of each Release file that it could check, even if it was current. Copying an image
+// does so too, and a mirror may be stuck, so the security suite's mtime counts as well: that is the archive's, and changes every few days.
+func aptRefreshed(h *host.Host) time.Time {
+	var times []time.Time
+	for _, st := range statAll(h, packager.ListsDir+"/[^_]*Release") { // The lists of local sources begin with an underscore.
+		times = append(times, time.Unix(st.Ctim.Unix()))
+	}
+	if published := lastModified(h, packager.ListsDir+"/*-security_InRelease", packager.ListsDir+"/*-security_Release"); !published.IsZero() {
+		times = append(times, published)
+	}
+	if len(times) == 0 {
+		return time.Time{}
+	}
+	return slices.MinFunc(times, time.Time.Compare)
+}
+
+// compareDeb orders versions by deb-version(7).
+func compareDeb(a, b string) (int, error) {
+	x, errA := debversion.NewVersion(a)
+	y, errB := debversion.NewVersion(b)
+	return x.Compare(y), cmp.Or(errA, errB)
+}

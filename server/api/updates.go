@@ -1,0 +1,181 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/updates"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/auth"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+const (
+	// levelUpdates is the feature level from which agents list their updates.
+	levelUpdates = 7
+	// updatesFanOut lets 10,000 machines that need four seconds each answer within updatesTimeout. Later ones are unknown.
+	updatesFanOut  = 1024
+	updatesTimeout = 45 * time.Second
+	// maxUpdateRows bounds the packages of a response, and maxUpdateNames the names of machines in all of them.
+	maxUpdateRows, maxUpdateNames = 20_000, 1_000_000
+)
+
+var (
+	packageName    = regexp.MustCompile(`^\w[\w.+-]{0,127}$`)
+	packageVersion = regexp.MustCompile(`^(\d{1,9}:)?\d[\w.+~^-]{0,127}$`)
+)
+
+func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUpdatesRequest) (*provisionrv1.GetUpdatesResponse, error) {
+	if err := checkUpdatesRequest(req); err != nil {
+		return nil, err
+	}
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	if err != nil {
+		return nil, err
+	}
+	t, err := visibleTargets(ctx, snapshot, req.Selectors)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, updatesTimeout)
+	defer cancel()
+	q := &agentv1.ListUpdates{Package: req.Package, OlderThan: req.OlderThan, Security: req.Security}
+	table := updateTable{packages: map[packageKey][]string{}}
+	fanOutBy(updatesFanOut, t.machines, func(m *provisionrv1.Machine) {
+		list, unknown := s.askForUpdates(ctx, m, q)
+		row := &provisionrv1.MachineUpdates{State: updates.Unknown, Unknown: unknown}
+		if list != nil {
+			row = updates.Judge(q, list, m.GetStatus().GetFacts().GetRebootRequired() != "")
+		}
+		row.Machine, row.Pool = t.nameOf(m), m.GetSpec().GetPool()
+		table.add(row, list.GetPackages())
+	})
+	return table.response(), nil
+}
+
+func checkUpdatesRequest(req *provisionrv1.GetUpdatesRequest) error {
+	switch {
+	case req.Package != "" && !packageName.MatchString(req.Package):
+		return errs.New(errs.Invalid, "%.128q is not the name of a package", req.Package).WithHint("give one whole name, such as openssl")
+	case req.OlderThan != "" && req.Package == "":
+		return errs.New(errs.Invalid, "cannot compare versions without a package").WithHint("name the package too")
+	case req.OlderThan != "" && !packageVersion.MatchString(req.OlderThan):
+		return errs.New(errs.Invalid, "%.128q is not a version", req.OlderThan).WithHint("write it as the distribution does, such as 3.0.17-1~deb12u2")
+	}
+	return nil
+}
+
+// visibleTargets returns the running machines that the selectors name and the caller may see. No selector means all.
+func visibleTargets(ctx context.Context, snapshot *state.Snapshot, selectors []string) (*targets, error) {
+	if len(selectors) == 0 {
+		selectors = []string{"all"}
+	}
+	t, seen := &targets{snapshot: snapshot, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
+	for _, one := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
+		pool, isPool := strings.CutPrefix(one, "pool/")
+		if !isPool {
+			pool = snapshot.MachineNamed(one).GetSpec().GetPool()
+		}
+		if one != "all" && !auth.Sees(ctx, pool) {
+			return nil, errs.New(errs.Denied, "cannot ask %.128q: it is outside the caller's pools", one).WithHint("`provisionr whoami` lists them")
+		}
+		machines, single, err := selectMachines(snapshot, one)
+		if err != nil {
+			return nil, err
+		}
+		for m := range machines {
+			if !seen[m] && (single || state.Living(m)) && auth.Sees(ctx, m.GetSpec().GetPool()) {
+				seen[m], t.machines = true, append(t.machines, m)
+				t.perSlot[m.GetSpec().GetSlot()]++
+			}
+		}
+	}
+	return t, nil
+}
+
+// askForUpdates returns a machine's answer, or why there is none. The reason does not name the machine, so that equal ones fold.
+func (s *machineService) askForUpdates(ctx context.Context, m *provisionrv1.Machine, q *agentv1.ListUpdates) (*agentv1.UpdateList, string) {
+	if agent := m.GetStatus().GetAgent(); agent != nil && agent.GetLevel() < levelUpdates {
+		return nil, "its agent is too old to tell: see `provisionr agents upgrade`"
+	}
+	answer, err := s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ListUpdates{ListUpdates: q}})
+	switch {
+	case answer.GetUpdates() != nil:
+		return answer.GetUpdates(), ""
+	case errs.Is(err, errs.Conflict):
+		return nil, text.Clip(strings.TrimPrefix(err.Error(), m.GetSpec().GetSlot()+": "), updates.MaxText)
+	case errs.Is(err, errs.Unavailable), errs.Is(err, errs.NotFound):
+		return nil, "its agent is not connected"
+	}
+	return nil, "its agent did not answer: ask again"
+}
+
+// updateTable merges answers as they arrive, so that a package that many machines have is kept once.
+type updateTable struct {
+	mu        sync.Mutex
+	machines  []*provisionrv1.MachineUpdates
+	packages  map[packageKey][]string
+	names     int
+	truncated bool
+}
+
+type packageKey struct {
+	name, source, installed, available string
+	security, held, older              bool
+}
+
+func (t *updateTable) add(m *provisionrv1.MachineUpdates, packages []*agentv1.InstalledPackage) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.machines = append(t.machines, m)
+	packages = packages[:min(len(packages), updates.MaxPackages)]
+	t.truncated = t.truncated || int(m.Pending) > len(packages)
+	clip := func(s string) string { return text.Clip(s, updates.MaxText) }
+	for _, p := range packages {
+		key := packageKey{clip(p.Name), clip(p.Source), clip(p.Installed), clip(p.Available), p.Security, p.Held, p.Older}
+		if t.names == maxUpdateNames || len(t.packages) == maxUpdateRows && t.packages[key] == nil {
+			t.truncated = true
+			continue
+		}
+		t.packages[key] = append(t.packages[key], m.Machine)
+		t.names++
+	}
+}
+
+func (t *updateTable) response() *provisionrv1.GetUpdatesResponse {
+	slices.SortFunc(t.machines, func(a, b *provisionrv1.MachineUpdates) int { return fold.Compare(a.Machine, b.Machine) })
+	resp := &provisionrv1.GetUpdatesResponse{Machines: t.machines, Truncated: t.truncated}
+	for _, names := range t.packages {
+		slices.SortFunc(names, fold.Compare)
+	}
+	order := func(a, b packageKey) int {
+		return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.source, b.source), cmp.Compare(a.name, b.name), fold.Compare(t.packages[a][0], t.packages[b][0]))
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(t.packages), order) {
+		resp.Packages = append(resp.Packages, &provisionrv1.PackageUpdate{
+			Name: k.name, Source: k.source, Installed: k.installed, Available: k.available, Security: k.security, Held: k.held, Older: k.older,
+			Machines: slices.Compact(t.packages[k]), // A machine may have it for two architectures.
+		})
+	}
+	return resp
+}
+
+func (k packageKey) rank() int {
+	switch {
+	case k.older:
+		return 0
+	case k.security:
+		return 1
+	}
+	return 2
+}

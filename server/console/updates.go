@@ -1,0 +1,66 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fold"
+	"github.com/provisionr/provisionr/internal/updates"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+type updatesView struct {
+	Pool     string
+	Question *provisionrv1.GetUpdatesRequest
+	// Invalid is shown below the form, so that the question can be corrected.
+	Invalid  error
+	Summary  []string
+	Machines paged[updates.Row]
+	Packages paged[packageRow]
+}
+
+type packageRow struct{ *provisionrv1.PackageUpdate }
+
+func (p packageRow) Note() string  { return updates.Note(p.PackageUpdate) }
+func (p packageRow) Where() string { return fold.Brief(p.Machines, updates.Ranges) }
+
+// updatesPage does not refresh itself, because it asks every machine.
+func updatesPage(ctx context.Context, r *request) (*page, error) {
+	field := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
+	q := &provisionrv1.GetUpdatesRequest{Package: field("package"), OlderThan: field("olderThan"), Security: field("security") != ""}
+	v := updatesView{Pool: field("pool"), Question: q}
+	if v.Pool != "" {
+		q.Selectors = []string{"pool/" + v.Pool}
+	}
+	resp, err := r.machines.GetUpdates(ctx, q)
+	if errs.Is(err, errs.Invalid) || errs.Is(err, errs.NotFound) {
+		v.Invalid, err = err, nil
+	}
+	var packages []packageRow
+	for _, p := range resp.GetPackages() {
+		packages = append(packages, packageRow{p})
+	}
+	v.Summary = updates.Summary(resp)
+	v.Machines = paginate(r.URL, "machines", updates.Rows(resp.GetMachines(), false))
+	v.Packages = paginate(r.URL, "packages", packages)
+	return &page{
+		view: "updates", Title: "Updates", Subtitle: "What each machine answered just now, from its own package lists",
+		Command: updatesCommand(q), Data: v,
+	}, err
+}
+
+func updatesCommand(q *provisionrv1.GetUpdatesRequest) string {
+	args := slices.Clone(q.Selectors)
+	if q.Package != "" {
+		args = append(args, "--package", q.Package)
+	}
+	if q.OlderThan != "" {
+		args = append(args, "--older-than", q.OlderThan)
+	}
+	if q.Security {
+		args = append(args, "--security")
+	}
+	return command("updates", args...)
+}
