@@ -222,7 +222,7 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	if p.passed(status.GetDeadline()) {
 		switch {
 		case p.extendAfterRestore(m):
-		case state.Served(m), status.GetPhase() == converging && p.decided(b, m).Recovers:
+		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.decided(b, m).Recovers):
 			// It may hold data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(b, m), p.now)
 			d.failure.Next = "the agent keeps trying"
@@ -239,6 +239,11 @@ func (p *planner) planStartup(b *budget, m *provisionrv1.Machine) {
 	default:
 		p.show(m, d)
 	}
+}
+
+// adopted reports whether a person brought the machine. It does not depend on a listing, which a new leader lacks.
+func (p *planner) adopted(m *provisionrv1.Machine) bool {
+	return spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "static"
 }
 
 // beingRestored reports whether a person restores a machine's data from a backup. One that fails for lack of that data is then degraded,

@@ -266,6 +266,12 @@ func TestPlan(t *testing.T) {
 		"back, and late": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.Deadline = 1, timestamppb.New(now)
 		}), []string{"move m-web-1 to degraded: not ready within the converge deadline: nothing is proven yet"}},
+		"adopted, and late": {func() *scene {
+			s := newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) })
+			static := &provisionrv1.ProviderSpec_Static{Static: &provisionrv1.StaticProvider{}}
+			s.tx.Put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "local"}, Spec: &provisionrv1.ProviderSpec{Type: static}})
+			return s
+		}(), []string{"move m-web-1 to degraded: not ready within the converge deadline: nothing is proven yet"}},
 		"back, and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).
 			machine(1, converging, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 
