@@ -55,6 +55,8 @@ type Parts struct {
 	// Adopt records what an agent of an earlier release changed without recording it. It is called at each start, before the first
 	// run, with the cached desired state or nil. Optional.
 	Adopt func(*desired.State, *host.Host) error
+	// Losses returns the ports and logins that enforcing a state would cost. Optional.
+	Losses func(context.Context, *desired.State, *host.Host) []string
 	// Prover creates the prover. Its argument returns the last finished run. Required.
 	Prover func(last func(context.Context) (*converge.Run, error)) (Prover, error)
 	// Reach tries a port of another machine for a server. Nil means by TCP.
@@ -160,6 +162,10 @@ type Agent struct {
 	canary, confirming *listener
 	// desiredMu serializes changes of the desired state.
 	desiredMu sync.Mutex
+	// received is the state without the machine's own audit mode. desiredMu guards it.
+	received *desired.State
+	// leaving is held while the machine's settings are restored.
+	leaving sync.Mutex
 }
 
 // New opens what is on disk and wires the parts.
@@ -337,6 +343,8 @@ func (a *Agent) setDesired(s *desired.State) {
 	s = besideCopy(s)
 	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
 	s.ServiceCertifier, s.Vitals = a.link, a.vitals
+	a.received = s
+	s = audited(s, a.config.Host)
 	a.state.Store(s)
 	if a.config.Parts.Stub != nil {
 		if err := a.config.Parts.Stub.Set(s); err != nil {

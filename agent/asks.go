@@ -59,6 +59,16 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if result, err = a.preview(ctx, kind.Preview); err == nil {
 			answer.Kind = &agentv1.Answer_Preview{Preview: result}
 		}
+	case *agentv1.Ask_Enforce:
+		var result *agentv1.PreviewResult
+		if result, err = a.endAudit(ctx, kind.Enforce); err == nil {
+			answer.Kind = &agentv1.Answer_Preview{Preview: result}
+		}
+	case *agentv1.Ask_Leave:
+		var result *agentv1.LeaveResult
+		if result, err = a.leave(ctx); err == nil {
+			answer.Kind = &agentv1.Answer_Left{Left: result}
+		}
 	case *agentv1.Ask_ListResources:
 		answer.Kind = &agentv1.Answer_Resources{Resources: a.resources.list()}
 	case *agentv1.Ask_Upgrade:
@@ -216,7 +226,7 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 	if err != nil {
 		return nil, err
 	}
-	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes))}
+	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes)), Losses: a.foresee(ctx, s)}
 	reported := make(map[string]bool) // resources that wait together report the same interruption
 	for _, o := range run.Outcomes {
 		if o.Diff == "" && o.Err == nil || len(result.Differences) == maxDifferences {

@@ -50,6 +50,11 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 			}
 		}
 	}
+	if state.Pool.GetAudit() {
+		for _, loss := range losses(ctx, state, h) {
+			fmt.Fprintf(out, "if enforced: %s\n", loss)
+		}
+	}
 	_, err = fmt.Fprintf(out, "generation %d: %d resources checked in %s with %s of CPU: %d differ, %d failed\n", state.PoolGeneration,
 		len(run.Outcomes), run.Ended.Sub(run.Started).Round(10*time.Microsecond), (after - before).Round(10*time.Microsecond), differ, failed)
 	return differ+failed == 0, err
@@ -66,7 +71,7 @@ func cached(h *host.Host) (*desired.State, error) {
 			WithHint("see %s/provisionr-agent status, and journalctl -u provisionr-agent", programs.Dir)
 	}
 	state.Secrets, state.Programs = secrets.New(h, nil).For(state), programs.New(h, nil).For(state)
-	return state, nil
+	return audited(state, h), nil
 }
 
 // Repeat measures the mean CPU time of a check in a running agent. It runs times checks that compare content with no cached state,

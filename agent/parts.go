@@ -42,6 +42,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 	return Parts{
 		Resources: Resources,
 		Adopt:     adopt,
+		Losses:    losses,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last})
 		},

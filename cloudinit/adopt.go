@@ -17,8 +17,8 @@ var adoptScript string
 const endOfFile = "PROVISIONR_END_OF_FILE"
 
 // Adopt returns a shell script that joins an existing machine, with the same files and unit as [Render]. The script needs root and systemd,
-// is idempotent, refuses a machine that was adopted under another ID, and contains the join token. Errors are of kind Invalid and never
-// contain a token.
+// is idempotent, refuses a machine that was adopted under another ID, and contains the join token. With the argument audit, it creates
+// [AuditPath]. Errors are of kind Invalid and never contain a token.
 func Adopt(s Seed) ([]byte, error) {
 	if err := s.validate(); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (s Seed) files() ([]file, error) {
 	}
 	return []file{
 		{BootstrapPath, "0600", string(bootstrap) + "\n"},
-		{valuesPath, "0600", s.values()},
+		{ValuesPath, "0600", s.values()},
 		{scriptPath, "0700", bootstrapScript},
 		{"/etc/systemd/system/" + BootstrapUnit, "0644", bootstrapUnit},
 		{"/etc/systemd/system/" + AgentUnit, "0644", agentUnit},

@@ -2,6 +2,7 @@
 set -eu
 umask 077
 root=${PROVISIONR_ROOT:-}
+mode=${1:-}
 
 fail() {
 	echo "provisionr: $1" >&2
@@ -9,6 +10,7 @@ fail() {
 }
 
 check() {
+	[ "${mode:-audit}" = audit ] || fail "unknown argument $mode: the only one is audit"
 	[ -n "$root" ] || [ "$(id -u)" = 0 ] || fail "not root: end the line with | sudo sh"
 	[ -d "$root/run/systemd/system" ] || fail "systemd does not run on this machine"
 	command -v curl >/dev/null || command -v wget >/dev/null || fail "neither curl nor wget is installed"
@@ -18,7 +20,7 @@ check() {
 	esac
 	[ -e "$root/etc/provisionr/bootstrap.json" ] || return 0
 	grep -q "\"machine_id\":\"$machine_id\"" "$root/etc/provisionr/bootstrap.json" ||
-		fail "this machine was adopted as another: first run systemctl disable --now provisionr-agent provisionr-bootstrap; rm -rf /etc/provisionr /var/lib/provisionr-agent /usr/local/lib/provisionr"
+		fail "this machine was adopted as another: first run /usr/local/lib/provisionr/provisionr-agent leave, or see docs/adopting.md if it lacks that command"
 }
 
 # put PATH MODE writes standard input to a file that nobody else can read meanwhile.
@@ -31,6 +33,7 @@ put() {
 
 adopt() {
 	check
+	[ -z "$mode" ] || put /etc/provisionr/audit 0600 </dev/null
 	files
 	systemctl daemon-reload
 	systemctl enable provisionr-bootstrap.service provisionr-agent.service

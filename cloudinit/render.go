@@ -24,7 +24,10 @@ const (
 	BootstrapUnit = "provisionr-bootstrap.service"
 
 	scriptPath = "/usr/local/lib/provisionr/bootstrap"
-	valuesPath = "/etc/provisionr/bootstrap.env"
+	// ValuesPath holds the variables of the script that installs the agent.
+	ValuesPath = "/etc/provisionr/bootstrap.env"
+	// AuditPath keeps the machine in audit mode, whatever its pool's, for as long as it exists.
+	AuditPath = "/etc/provisionr/audit"
 )
 
 // How a booting machine talks to the servers' API port.

@@ -79,11 +79,17 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
-	problems := p.askAll(ctx, p.sources(s), arpa, typePTR, strings.ToLower(fqdn))
-	if problem := p.programsReverse(ctx, address, fqdn); problem != "" {
+	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && hasOwnNames(s, address) })
+	problems := p.askAll(ctx, list, arpa, typePTR, strings.ToLower(fqdn))
+	if problem := p.programsReverse(ctx, s, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
 	return Mismatch(address+" is "+fqdn, problems, ResolveIt)
+}
+
+// hasOwnNames reports whether /etc/hosts may give an address further names, which the machine had before it was adopted.
+func hasOwnNames(s *desired.State, address string) bool {
+	return s.Pool.GetKeepHostname() && address == s.Machine.GetAddress()
 }
 
 // ResolveIt is the remedy for wrong names.
@@ -91,8 +97,9 @@ const ResolveIt = "see dns records of the machine, and the resolver of the machi
 
 // peerNames proves a peer's names, both ways, as this machine sees them.
 func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
-	if address, err := netip.ParseAddr(peer.Address); err == nil && peer.Fqdn == s.Machine.GetFqdn() {
-		// The peer holds this machine's slot. /etc/hosts rightly gives programs this machine's address for the name.
+	if address, err := netip.ParseAddr(peer.Address); err == nil && (peer.Fqdn == s.Machine.GetFqdn() || s.Pool.GetAudit()) {
+		// If the peer holds this machine's slot, /etc/hosts rightly gives programs this machine's address for the name. In audit mode, this
+		// machine's resolver may never have been set up, which is not the peer's fault.
 		list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts })
 		return Mismatch(peer.Fqdn+" is "+peer.Address, p.askAll(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
 	}
@@ -202,14 +209,14 @@ func (p *Prover) Agreement(ctx context.Context, s *desired.State) Verdict {
 		names = append(names, named{m.Fqdn, m.Address})
 	}
 	wrong := make([]string, len(names))
-	InParallel(len(names), func(i int) { wrong[i] = p.disagree(ctx, names[i].fqdn, names[i].address) })
+	InParallel(len(names), func(i int) { wrong[i] = p.disagree(ctx, s, names[i].fqdn, names[i].address) })
 	return Mismatch(expected, slices.DeleteFunc(wrong, func(w string) bool { return w == "" }),
 		"see /etc/hosts, /etc/nsswitch.conf and /etc/resolv.conf of the machine")
 }
 
 // disagree compares the system resolver with the stub for a name and its address. It returns "" if they agree or if the machine
 // cannot decide by itself.
-func (p *Prover) disagree(ctx context.Context, fqdn, text string) string {
+func (p *Prover) disagree(ctx context.Context, s *desired.State, fqdn, text string) string {
 	address, err := netip.ParseAddr(text)
 	arpa, err2 := reverseName(text)
 	if err != nil || err2 != nil || fqdn == "" {
@@ -230,7 +237,7 @@ func (p *Prover) disagree(ctx context.Context, fqdn, text string) string {
 	if err != nil {
 		return text + ": DNS has no answer"
 	}
-	if problem := p.programsReverse(ctx, text, fqdn); problem != "" || !slices.Equal(direct, []string{strings.ToLower(fqdn)}) {
+	if problem := p.programsReverse(ctx, s, text, fqdn); problem != "" || !slices.Equal(direct, []string{strings.ToLower(fqdn)}) {
 		return fmt.Sprintf("%s: programs get %s, DNS says %s", text, cmp.Or(problem, fqdn), cmp.Or(strings.Join(direct, ", "), "nothing"))
 	}
 	return ""
@@ -238,7 +245,7 @@ func (p *Prover) disagree(ctx context.Context, fqdn, text string) string {
 
 // programsReverse asks for the names of an address as programs do, and returns what is wrong. /etc/hosts may have the short
 // name after the full one, which is the canonical one by coming first (hosts(5)).
-func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) string {
+func (p *Prover) programsReverse(ctx context.Context, s *desired.State, address, fqdn string) string {
 	names, err := p.Reversed(ctx, address)
 	if err != nil {
 		return LookupError(err)
@@ -249,7 +256,7 @@ func (p *Prover) programsReverse(ctx context.Context, address, fqdn string) stri
 	}
 	fqdn = strings.ToLower(fqdn)
 	short, _, _ := strings.Cut(fqdn, ".")
-	other := func(n string) bool { return n != fqdn && n != short }
+	other := func(n string) bool { return n != fqdn && n != short && !hasOwnNames(s, address) }
 	if len(names) == 0 || names[0] != fqdn || slices.ContainsFunc(names, other) {
 		return cmp.Or(strings.Join(names, ", "), "nothing")
 	}

@@ -142,7 +142,7 @@ func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
 				v = q.Observe(round)
 			}
 			if s.Pool.GetAudit() {
-				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the pool is in audit mode: repair it by hand, or set mode: enforce")
+				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the pool is in audit mode: repair it by hand, or set mode: enforce; after adopt --audit, run machine enforce")
 			}
 			return v
 		})
@@ -162,7 +162,8 @@ func AboutPeers(s *desired.State) []PeerProof {
 	if s.Pool.GetFirewall().GetEnabled() {
 		list = append(list, PeerProof{agentv1.Proof_PEER_FIREWALL, (*Prover).peerFirewall})
 	}
-	if s.Machine.GetVpn() != nil {
+	// A machine that has only ever audited has not joined the VPN.
+	if v := s.Machine.GetVpn(); v != nil && (v.Address != "" || !s.Pool.GetAudit()) {
 		list = append(list, PeerProof{agentv1.Proof_VPN_PEER, (*Prover).vpnPeer})
 	}
 	return list

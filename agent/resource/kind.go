@@ -1,6 +1,8 @@
 package resource
 
 import (
+	"context"
+
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -25,6 +27,10 @@ type Kind struct {
 	// servers do: a refusal stops the whole state.
 	Validate func(*desired.State, *desired.Validator)
 	Proofs   []prove.Proof
+	// Losses, if set, says who could no longer reach the machine if the state were enforced, one sentence each. It changes nothing.
+	Losses func(context.Context, *desired.State, *host.Host) ([]string, error)
+	// Leave is unset for a kind whose resources stay when the machine leaves its cluster.
+	Leave Leave
 }
 
 // BeforeServices returns the names of the kinds that are in place before a command runs or a service starts.

@@ -5,6 +5,7 @@
 //
 //	provisionr-agent status   prints the last run and the newest proofs
 //	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
+//	provisionr-agent leave    gives an adopted machine its own settings back, and removes the agent
 //	provisionr-agent backup   saves or restores the slot's data; the pool's timer and workflows run it
 //	provisionr-agent undo     rolls back an unconfirmed change or upgrade; watchdog timers run it, and the agent's unit runs
 //	                          "undo boot" during an upgrade
@@ -75,7 +76,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	repeat := flags.Int("repeat", 0, "with check: repeat it this many times and print the mean CPU time")
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	flags.Usage = func() {
-		fmt.Fprintln(stderr, "usage: provisionr-agent [flags] [status | check | backup VERB | undo [change | upgrade | boot]]")
+		fmt.Fprintln(stderr, "usage: provisionr-agent [flags] [status | check | leave [--yes] | backup VERB | undo [change | upgrade | boot]]")
 		flags.PrintDefaults()
 	}
 	if err := flags.Parse(args); err != nil {
@@ -125,6 +126,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			fmt.Fprintln(stderr, err) // A run shows this line as its reason.
 			return exitFailed
 		}
+	case "leave":
+		err = leave(ctx, &h, flags.Args()[1:], os.Stdin, stdout, stderr)
 	case "undo":
 		ctx, stop := cancelOnSignal(ctx)
 		defer stop()

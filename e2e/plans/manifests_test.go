@@ -80,6 +80,7 @@ var notGenerated = map[string]string{
 	"zone image placement spot":            "replace machines, as hardware does",
 	"providers providerPolicy perProvider": "move machines, as provider does",
 	"loadBalancers":                        "not on a machine; TestLeavingABalancerIsALoss has them",
+	"keepHostname":                         "only for adopted machines",
 	"bake rebakeAfter":                     "only choose a cache",
 	"ttl machineTtl jobs scaling":          "act later; TestPlanNamesLaterDeletions has them",
 	"minSize safety verify mode":           "steer the servers and the agent, and are not on a machine",

@@ -28,6 +28,8 @@ var words = map[string]string{
 
 	"Exec":                       "run `{command}` on {machines}",
 	"AdoptMachine":               "ask for the command that adopts {machines}",
+	"EnforceMachine":             "end the audit mode of {machines}",
+	"LeaveMachine":               "have {machines} leave the cluster",
 	"DeleteMachine":              "delete machine {machines}",
 	"GetConsole":                 "read the boot console of {machines}",
 	"GetUserData":                "read the user-data of {machines}",

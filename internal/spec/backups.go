@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/schedule"
+	"github.com/provisionr/provisionr/internal/schedule/job"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -19,7 +20,7 @@ const (
 	// BackupsAnnotation marks what the servers make for backups: a workflow with its pool's name, a drill's pool with its run's UID.
 	BackupsAnnotation = "provisionr/backups"
 	// BackupTimer names the timer of backups that need no turn.
-	BackupTimer = "provisionr-backup"
+	BackupTimer = string(job.Backup)
 )
 
 // BackupWorkflow returns the name of a pool's workflow for save, restore or drill.

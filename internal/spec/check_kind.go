@@ -57,6 +57,9 @@ func checkKindSupport(d *document, spec *provisionrv1.PoolSpec, p *provisionrv1.
 		no("spec.hardware.rootDisk", "root disk options")
 	}
 	adopted := rules.GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED
+	if !adopted && spec.GetKeepHostname() {
+		no("spec.keepHostname", "host names other than those of the slots")
+	}
 	if adopted && spec.GetMachineTtl() != nil {
 		no("spec.machineTtl", "automatic replacement")
 	}

@@ -923,6 +923,37 @@ paths:
       tags:
         - Machine
       x-role: admin
+  /v1/machines/{name}:enforce:
+    post:
+      description: EnforceMachine lets a machine that was adopted with audit correct its differences.
+      operationId: EnforceMachine
+      parameters:
+        - example: web-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/EnforceMachineBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/EnforceMachineResponse'
+          description: Success.
+      tags:
+        - Machine
+      x-role: admin
   /v1/machines/{name}:hold:
     post:
       description: HoldMachine puts a machine under a maintenance hold, extends the hold or releases it.
@@ -962,6 +993,39 @@ paths:
       tags:
         - Machine
       x-role: operator
+  /v1/machines/{name}:leave:
+    post:
+      description: LeaveMachine has an adopted machine restore its own settings and remove its agent, and frees its slot.
+      operationId: LeaveMachine
+      parameters:
+        - example: web-1
+          in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - $ref: '#/components/parameters/IdempotencyKey'
+        - $ref: '#/components/parameters/IfMatch'
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/LeaveMachineBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/LeaveMachineResponse'
+          description: Success.
+      tags:
+        - Machine
+      x-role: admin
   /v1/machines/{name}:reboot:
     post:
       description: RebootMachine reboots a machine if its pool's safety limits allow it.
@@ -4024,6 +4088,11 @@ components:
           type:
             - string
             - "null"
+        audit:
+          description: The machine only reports differences until EnforceMachine, whatever its pool's mode.
+          type:
+            - boolean
+            - "null"
         requestId:
           type:
             - string
@@ -4031,6 +4100,9 @@ components:
       type: object
     AdoptMachineResponse:
       properties:
+        audit:
+          description: Confirms the request's audit, which servers before 0.4.0 ignore.
+          type: boolean
         command:
           description: A command line to run as root on the machine. It contains the machine's one-time join token.
           type: string
@@ -4038,6 +4110,7 @@ components:
           $ref: '#/components/schemas/Machine'
       required:
         - command
+        - audit
       type: object
     AgentStatus:
       description: AgentStatus is what the agent last reported.
@@ -6769,6 +6842,34 @@ components:
             - string
             - "null"
       type: object
+    EnforceMachineBody:
+      additionalProperties: false
+      properties:
+        acceptedLosses:
+          description: The losses that a dry run reported. The request fails if there is any other.
+          items:
+            maxLength: 1024
+            type: string
+          maxItems: 256
+          type:
+            - array
+            - "null"
+        dryRun:
+          description: Report what would be lost without changing anything.
+          type:
+            - boolean
+            - "null"
+      type: object
+    EnforceMachineResponse:
+      properties:
+        losses:
+          description: The listening ports and the logins that the machine loses, one sentence each.
+          items:
+            type: string
+          type: array
+      required:
+        - losses
+      type: object
     Event:
       description: Event records something that happened in the cluster. The latest 10000 events are kept.
       properties:
@@ -8974,6 +9075,26 @@ components:
             - $ref: '#/components/schemas/SpotInput'
             - type: "null"
       type: object
+    LeaveMachineBody:
+      additionalProperties: false
+      properties:
+        requestId:
+          type:
+            - string
+            - "null"
+      type: object
+    LeaveMachineResponse:
+      properties:
+        notes:
+          description: What could not be given back exactly, one sentence each.
+          items:
+            type: string
+          type: array
+        version:
+          $ref: '#/components/schemas/Version'
+      required:
+        - notes
+      type: object
     ListAuditRecordsResponse:
       properties:
         records:
@@ -9438,6 +9559,11 @@ components:
           type: string
         id:
           type: string
+        losses:
+          description: 'For a machine in audit mode: the listening ports and the logins that enforcing would cost it, one sentence each.'
+          items:
+            type: string
+          type: array
         machine:
           description: The machine's slot name.
           type: string
@@ -9451,6 +9577,7 @@ components:
         - resources
         - checked
         - error
+        - losses
       type: object
     MachineRun:
       description: MachineRun is the progress of a machine in a step.
@@ -12442,6 +12569,9 @@ components:
         jobs:
           $ref: '#/components/schemas/Jobs'
           description: How to tell that a machine is running a job, or has served its only one.
+        keepHostname:
+          description: Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
+          type: boolean
         keepSize:
           description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type: boolean
@@ -12624,6 +12754,7 @@ components:
         - aliases
         - roles
         - mode
+        - keepHostname
         - downloads
         - groups
         - sysctl
@@ -12755,6 +12886,11 @@ components:
             - $ref: '#/components/schemas/JobsInput'
             - type: "null"
           description: How to tell that a machine is running a job, or has served its only one.
+        keepHostname:
+          description: Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
+          type:
+            - boolean
+            - "null"
         keepSize:
           description: Set in a gRPC request to keep the pool's current size; otherwise a size of 0 empties the pool. It is set for you when YAML or JSON omits size. It is never stored.
           type:

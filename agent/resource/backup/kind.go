@@ -20,7 +20,7 @@ import (
 // SurveyKind must come before packages, which fill empty directories with sample data. Kind must come before services.
 var (
 	SurveyKind = resource.Kind{Name: "data", New: newSurvey}
-	Kind       = resource.Kind{Name: "backup", Field: "backups", BeforeServices: true, New: newRestorer, Validate: validate}
+	Kind       = resource.Kind{Name: "backup", Field: "backups", BeforeServices: true, New: newRestorer, Leave: leave, Validate: validate}
 )
 
 func validate(s *desired.State, v *desired.Validator) {

@@ -21,21 +21,29 @@ import (
 const (
 	kernelName = "/proc/sys/kernel/hostname"
 	hostsPath  = "/etc/hosts"
+	namePath   = "/etc/hostname"
+	header     = "# Managed by provisionr-agent.\n"
+	loopback   = "127.0.0.1 localhost\n"
 	marker     = "# --- provisionr: lines below this one are yours and are kept ---"
+	// debianLoopback is the address that Debian gives the host name.
+	debianLoopback = "127.0.1.1"
 	// maxHosts bounds what is read of /etc/hosts.
 	maxHosts = 1 << 20
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "hosts", BeforeServices: true, New: New, Proofs: proofs}
+var Kind = resource.Kind{Name: "hosts", BeforeServices: true, New: New, Leave: leave, Proofs: proofs}
 
 // New returns the resources for the host name and /etc/hosts.
 func New(s *desired.State, h *host.Host) []converge.Resource {
+	if s.Pool.GetKeepHostname() {
+		return []converge.Resource{keptName{h}, &table{host: h, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()}}
+	}
 	name := s.Machine.GetName()
 	return []converge.Resource{
 		&hostname{
 			host: h, name: name,
-			file: conffile.File{Path: "/etc/hostname", Content: []byte(name + "\n")},
+			file: conffile.File{Path: namePath, Content: []byte(name + "\n")},
 		},
 		&table{host: h, name: name, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()},
 	}
@@ -70,29 +78,33 @@ func (r *hostname) Check(context.Context) (converge.Diff, error) {
 }
 
 func (r *hostname) Apply(context.Context) error {
+	if err := rememberName(r.host); err != nil {
+		return err
+	}
 	if err := conffile.Apply(r.host, &r.file); err != nil {
 		return err
 	}
-	return r.setKernelName()
+	return setKernelName(r.host, r.name)
 }
 
 // setKernelName sets the running host name. A container may allow sethostname(2) even if /proc/sys is read-only.
-func (r *hostname) setKernelName() error {
-	root, err := r.host.Open()
+func setKernelName(h *host.Host, name string) error {
+	root, err := h.Open()
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	err = root.WriteFile(strings.TrimPrefix(kernelName, "/"), []byte(r.name), 0o644)
-	if err != nil && r.host.Root == "/" {
-		err = unix.Sethostname([]byte(r.name))
+	err = root.WriteFile(strings.TrimPrefix(kernelName, "/"), []byte(name), 0o644)
+	if err != nil && h.Root == "/" {
+		err = unix.Sethostname([]byte(name))
 	}
 	if err != nil {
-		return errs.New(errs.Internal, "cannot set the host name %s: %w", r.name, err)
+		return errs.New(errs.Internal, "cannot set the host name %s: %w", name, err)
 	}
 	return nil
 }
 
+// table is /etc/hosts. Its name is empty if the machine keeps its own.
 type table struct {
 	host                *host.Host
 	name, fqdn, address string
@@ -116,6 +128,9 @@ func (r *table) Check(context.Context) (converge.Diff, error) {
 
 func (r *table) Apply(context.Context) error {
 	f, err := r.want()
+	if err == nil && r.name != "" {
+		err = rememberName(r.host)
+	}
 	if err != nil {
 		return err
 	}
@@ -139,7 +154,7 @@ func (r *table) want() (*conffile.File, error) {
 // render returns the desired /etc/hosts, including the existing lines that must be kept.
 func render(now, address, fqdn, name string) []byte {
 	var b strings.Builder
-	b.WriteString("# Managed by provisionr-agent.\n127.0.0.1 localhost\n" + address + " " + fqdn + " " + name + "\n\n" +
+	b.WriteString(header + loopback + strings.TrimSpace(address+" "+fqdn+" "+name) + "\n\n" +
 		"::1 localhost ip6-localhost ip6-loopback\nff02::1 ip6-allnodes\nff02::2 ip6-allrouters\n" + marker + "\n")
 	for _, line := range foreign(now, address, fqdn, name) {
 		b.WriteString(line + "\n")
@@ -154,7 +169,7 @@ var standard = []string{
 }
 
 // foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. It drops lines with
-// the machine's own names or address, or with 127.0.1.1.
+// the slot's names and, unless the machine keeps its own name, those with its address or 127.0.1.1.
 func foreign(now, address, fqdn, name string) []string {
 	_, below, ours := strings.Cut(now, marker+"\n")
 	if !ours {
@@ -171,7 +186,7 @@ func foreign(now, address, fqdn, name string) []string {
 			if !ours {
 				continue
 			}
-		case f[0] == "127.0.1.1", f[0] == address, slices.ContainsFunc(f[1:], own):
+		case name != "" && (f[0] == debianLoopback || f[0] == address), slices.ContainsFunc(f[1:], own):
 			continue
 		case !ours && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standard, n) }):
 			continue

@@ -18,7 +18,9 @@ func judge(_ context.Context, p *prove.Round) prove.Verdict {
 	if err != nil {
 		return prove.Unprovable(name, fmt.Sprintf("cannot read the kernel's host name: %v", err), "see whether /proc is mounted")
 	}
-	if got := string(bytes.TrimSpace(now)); got != name {
+	if got := string(bytes.TrimSpace(now)); p.State.Pool.GetKeepHostname() {
+		name = got
+	} else if got != name {
 		return prove.Failed(name, got, "check what sets the host name: "+prove.Repairs)
 	}
 	if v := p.Resources(name, "hosts"); v.State == agentv1.ProofState_PROOF_STATE_FAILED {

@@ -36,7 +36,7 @@ ExecStart=%s
 `
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Validate: validate, Proofs: []prove.Proof{{
+var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Adopt: noteDaemon, Leave: leave, Validate: validate, Proofs: []prove.Proof{{
 	Name: agentv1.Proof_CLOCK,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		return p.UnlessFailing("ntp", p.Clock(ctx, p.State))

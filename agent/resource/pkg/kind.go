@@ -8,7 +8,7 @@ import (
 // Kind registers the package with the agent.
 var Kind = resource.Kind{
 	Name: "package", Field: "packages", BeforeServices: true,
-	New: New, Validate: validate, Proofs: proofs,
+	New: New, Leave: leave, Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {

@@ -29,7 +29,7 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "proxy", New: New, Validate: validate}
+var Kind = resource.Kind{Name: "proxy", New: New, Leave: resource.Unlist(New), Validate: validate}
 
 func validate(s *desired.State, v *desired.Validator) {
 	// The address may contain a password.

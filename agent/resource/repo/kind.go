@@ -9,7 +9,7 @@ import (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "repository", Field: "repositories", New: New, Validate: validate, Proofs: proofs}
+var Kind = resource.Kind{Name: "repository", Field: "repositories", New: New, Leave: resource.Unlist(onlyMirrors), Validate: validate, Proofs: proofs}
 
 func validate(s *desired.State, v *desired.Validator) {
 	for from, to := range s.Machine.PackageMirrors {

@@ -42,6 +42,11 @@ var (
 	dnfLayout = layout{"dnf", "/etc/yum.repos.d", ".repo", "/etc/pki/rpm-gpg"}
 )
 
+// onlyMirrors leaves out the pool's repositories, which stay with their packages when a machine leaves.
+func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
+	return slices.DeleteFunc(New(s, h), func(r converge.Resource) bool { _, ok := r.(*mirrors); return !ok })
+}
+
 // New returns resources for the repositories and the mirrors, and one that updates apt's lists if the pool has repositories.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := aptLayout

@@ -39,7 +39,7 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Proofs: []prove.Proof{{
+var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Leave: leave, Proofs: []prove.Proof{{
 	Name: agentv1.Proof_RESOLVER, Covers: []string{"resolver"}, Waits: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		return p.UnlessFailing("resolver", p.Agreement(ctx, p.State))
@@ -219,6 +219,9 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 		}
 	}
 	if p.relink {
+		if err := conffile.Keep(r.host, confPath); err != nil {
+			return err
+		}
 		return conffile.ApplyLink(r.host, confPath, stubLink, nil)
 	}
 	return nil

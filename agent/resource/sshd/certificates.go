@@ -210,6 +210,9 @@ func (c *certificates) Apply(ctx context.Context) error {
 
 // requestCertificates requests certificates for the keys and stores them before they are used.
 func (c *certificates) requestCertificates(ctx context.Context, keys []hostKey) (*issued, error) {
+	if err := keepOwnCertificates(c.host, keys); err != nil {
+		return nil, err
+	}
 	var lines []string
 	for _, k := range keys {
 		lines = append(lines, k.line)

@@ -34,7 +34,7 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "sshd", Field: "ssh", New: New, Validate: validate, Proofs: proofs}
+var Kind = resource.Kind{Name: "sshd", Field: "ssh", New: New, Losses: losses, Leave: leave, Validate: validate, Proofs: proofs}
 
 func validate(s *desired.State, v *desired.Validator) {
 	v.Each("ssh authority", desired.IsLine, s.Machine.SshAuthorities...)
@@ -222,8 +222,8 @@ func (c *config) Check(ctx context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. A setting that sshd rejects is omitted. A configuration that it rejects is reverted at once.
 func (c *config) Apply(ctx context.Context) error {
-	if err := errors.Join(c.host.MkdirAll(runDir, 0o755), c.host.Label(runDir)); err != nil {
-		return errs.New(errs.Internal, "cannot make %s: %w", runDir, err)
+	if err := errors.Join(makeRunDir(c.host), noteInclude(c.host)); err != nil {
+		return err
 	}
 	err := c.apply(ctx)
 	if !errs.Is(err, errs.Invalid) || c.broken != nil || len(c.settings) == 0 {
@@ -233,6 +233,13 @@ func (c *config) Apply(ctx context.Context) error {
 		return errors.Join(err, err2)
 	}
 	return c.apply(ctx)
+}
+
+func makeRunDir(h *host.Host) error {
+	if err := errors.Join(h.MkdirAll(runDir, 0o755), h.Label(runDir)); err != nil {
+		return errs.New(errs.Internal, "cannot make %s: %w", runDir, err)
+	}
+	return nil
 }
 
 func (c *config) apply(ctx context.Context) error {

@@ -21,7 +21,7 @@ const (
 // Kind registers the package with the agent.
 var Kind = resource.Kind{
 	Name: "timezone", Field: "timezone", BeforeServices: true,
-	New: New, Adopt: Adopt, Validate: validate, Proofs: proofs,
+	New: New, Leave: resource.Unlist(New), Adopt: Adopt, Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {

@@ -10,7 +10,7 @@ import (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "vpn", BeforeServices: true, New: New, Validate: validate, Proofs: proofs}
+var Kind = resource.Kind{Name: "vpn", BeforeServices: true, New: New, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs}
 
 func validate(s *desired.State, v *desired.Validator) {
 	if own := s.Machine.Vpn; own != nil {

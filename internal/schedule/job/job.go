@@ -12,6 +12,9 @@ const prefix = "timer-"
 // Name is the name of a timer in the manifest.
 type Name string
 
+// Backup is the timer of backups that need no turn.
+const Backup Name = "provisionr-backup"
+
 // Of returns the timer whose script a unit runs, if the unit is named like one that does.
 func Of(service string) (Name, bool) {
 	n := Name(strings.TrimSuffix(strings.TrimPrefix(service, prefix), ".service"))

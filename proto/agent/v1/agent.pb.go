@@ -320,7 +320,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102, 0}
 }
 
 type ConfirmRequest struct {
@@ -1676,6 +1676,8 @@ type Ask struct {
 	//	*Ask_Examine
 	//	*Ask_Task
 	//	*Ask_ReadOutput
+	//	*Ask_Enforce
+	//	*Ask_Leave
 	//	*Ask_Measure
 	Kind          isAsk_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
@@ -1807,6 +1809,24 @@ func (x *Ask) GetReadOutput() *ReadOutput {
 	return nil
 }
 
+func (x *Ask) GetEnforce() *Enforce {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_Enforce); ok {
+			return x.Enforce
+		}
+	}
+	return nil
+}
+
+func (x *Ask) GetLeave() *Leave {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_Leave); ok {
+			return x.Leave
+		}
+	}
+	return nil
+}
+
 func (x *Ask) GetMeasure() *Measure {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_Measure); ok {
@@ -1856,6 +1876,14 @@ type Ask_ReadOutput struct {
 	ReadOutput *ReadOutput `protobuf:"bytes,8,opt,name=read_output,json=readOutput,proto3,oneof"`
 }
 
+type Ask_Enforce struct {
+	Enforce *Enforce `protobuf:"bytes,9,opt,name=enforce,proto3,oneof"`
+}
+
+type Ask_Leave struct {
+	Leave *Leave `protobuf:"bytes,10,opt,name=leave,proto3,oneof"`
+}
+
 type Ask_Measure struct {
 	Measure *Measure `protobuf:"bytes,20,opt,name=measure,proto3,oneof"`
 }
@@ -1878,6 +1906,10 @@ func (*Ask_Task) isAsk_Kind() {}
 
 func (*Ask_ReadOutput) isAsk_Kind() {}
 
+func (*Ask_Enforce) isAsk_Kind() {}
+
+func (*Ask_Leave) isAsk_Kind() {}
+
 func (*Ask_Measure) isAsk_Kind() {}
 
 type Answer struct {
@@ -1894,6 +1926,7 @@ type Answer struct {
 	//	*Answer_Examination
 	//	*Answer_Task
 	//	*Answer_Output
+	//	*Answer_Left
 	//	*Answer_Measurement
 	Kind          isAnswer_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
@@ -2014,6 +2047,15 @@ func (x *Answer) GetOutput() *OutputPart {
 	return nil
 }
 
+func (x *Answer) GetLeft() *LeaveResult {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Left); ok {
+			return x.Left
+		}
+	}
+	return nil
+}
+
 func (x *Answer) GetMeasurement() *Measurement {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Measurement); ok {
@@ -2056,6 +2098,10 @@ type Answer_Output struct {
 	Output *OutputPart `protobuf:"bytes,7,opt,name=output,proto3,oneof"`
 }
 
+type Answer_Left struct {
+	Left *LeaveResult `protobuf:"bytes,8,opt,name=left,proto3,oneof"`
+}
+
 type Answer_Measurement struct {
 	Measurement *Measurement `protobuf:"bytes,20,opt,name=measurement,proto3,oneof"`
 }
@@ -2073,6 +2119,8 @@ func (*Answer_Examination) isAnswer_Kind() {}
 func (*Answer_Task) isAnswer_Kind() {}
 
 func (*Answer_Output) isAnswer_Kind() {}
+
+func (*Answer_Left) isAnswer_Kind() {}
 
 func (*Answer_Measurement) isAnswer_Kind() {}
 
@@ -2571,7 +2619,9 @@ type PreviewResult struct {
 	// The resources that would change or could not be checked, in apply order.
 	Differences []*ResourceChange `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
 	// The number of resources compared.
-	Checked       uint32 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`
+	Checked uint32 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`
+	// If the machine is in audit mode: the ports and logins that enforcing the state would cost it, one sentence each.
+	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2620,6 +2670,149 @@ func (x *PreviewResult) GetChecked() uint32 {
 	return 0
 }
 
+func (x *PreviewResult) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+// Enforce ends the audit mode that a machine was adopted in. The answer is a PreviewResult with only the losses.
+type Enforce struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	DryRun bool                   `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The agent refuses if there is any other loss.
+	AcceptedLosses []string `protobuf:"bytes,2,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Enforce) Reset() {
+	*x = Enforce{}
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Enforce) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Enforce) ProtoMessage() {}
+
+func (x *Enforce) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Enforce.ProtoReflect.Descriptor instead.
+func (*Enforce) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *Enforce) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *Enforce) GetAcceptedLosses() []string {
+	if x != nil {
+		return x.AcceptedLosses
+	}
+	return nil
+}
+
+// Leave asks the agent to give the machine its own settings back. It answers when it has, and then removes itself.
+type Leave struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Leave) Reset() {
+	*x = Leave{}
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Leave) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Leave) ProtoMessage() {}
+
+func (x *Leave) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Leave.ProtoReflect.Descriptor instead.
+func (*Leave) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+}
+
+type LeaveResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What a person should know or do, one sentence each.
+	Notes         []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveResult) Reset() {
+	*x = LeaveResult{}
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveResult) ProtoMessage() {}
+
+func (x *LeaveResult) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveResult.ProtoReflect.Descriptor instead.
+func (*LeaveResult) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *LeaveResult) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
 // ListResources asks the agent for the resources that it manages.
 type ListResources struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2629,7 +2822,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2641,7 +2834,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +2847,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 type ResourceList struct {
@@ -2667,7 +2860,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2872,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2885,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -2714,7 +2907,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2919,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2932,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -2768,7 +2961,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2973,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2986,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Reboot) GetReason() string {
@@ -2839,7 +3032,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +3044,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +3057,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Task) GetId() string {
@@ -2979,7 +3172,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3184,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3197,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TaskResult) GetState() string {
@@ -3107,7 +3300,7 @@ type UnmaskedOutput struct {
 
 func (x *UnmaskedOutput) Reset() {
 	*x = UnmaskedOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3312,7 @@ func (x *UnmaskedOutput) String() string {
 func (*UnmaskedOutput) ProtoMessage() {}
 
 func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3325,7 @@ func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnmaskedOutput.ProtoReflect.Descriptor instead.
 func (*UnmaskedOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UnmaskedOutput) GetOutput() []byte {
@@ -3181,7 +3374,7 @@ type Mask struct {
 
 func (x *Mask) Reset() {
 	*x = Mask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3386,7 @@ func (x *Mask) String() string {
 func (*Mask) ProtoMessage() {}
 
 func (x *Mask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3399,7 @@ func (x *Mask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mask.ProtoReflect.Descriptor instead.
 func (*Mask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Mask) GetText() []byte {
@@ -3240,7 +3433,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3445,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3458,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -3314,7 +3507,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3519,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3532,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -3392,7 +3585,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3404,7 +3597,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3417,7 +3610,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -3460,7 +3653,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3665,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3678,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -3528,7 +3721,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3733,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3746,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -3582,7 +3775,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3787,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3800,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -3638,7 +3831,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3843,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3856,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -3714,7 +3907,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3919,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3932,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Check) GetName() string {
@@ -3828,7 +4021,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +4033,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4046,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -3923,7 +4116,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4128,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4141,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Welcome) GetServer() string {
@@ -3993,7 +4186,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4198,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4211,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -4074,7 +4267,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4086,7 +4279,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4099,7 +4292,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Update) GetHash() []byte {
@@ -4158,7 +4351,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4170,7 +4363,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4183,7 +4376,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -4222,7 +4415,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4234,7 +4427,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4247,7 +4440,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -4286,7 +4479,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4491,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4504,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Hold) GetReason() string {
@@ -4348,7 +4541,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4360,7 +4553,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4566,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -4401,7 +4594,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4606,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4619,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -4454,7 +4647,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4466,7 +4659,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4479,7 +4672,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Component) GetHash() []byte {
@@ -4564,7 +4757,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4576,7 +4769,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4589,7 +4782,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -4842,7 +5035,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +5047,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +5060,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -4920,7 +5113,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4932,7 +5125,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4945,7 +5138,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -5014,7 +5207,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5219,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5232,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *VpnMember) GetName() string {
@@ -5130,7 +5323,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5335,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5348,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -5194,7 +5387,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5399,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5412,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *VpnNode) GetName() string {
@@ -5324,7 +5517,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5336,7 +5529,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5349,7 +5542,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -5379,7 +5572,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5584,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5597,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *BakeResult) GetError() string {
@@ -5431,7 +5624,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5443,7 +5636,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5456,7 +5649,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -5517,13 +5710,14 @@ type PoolComponent struct {
 	// The variables that are lists or maps, each as JSON.
 	StructuredVariables map[string]string `protobuf:"bytes,32,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Backups             *Backups          `protobuf:"bytes,33,opt,name=backups,proto3" json:"backups,omitempty"`
+	KeepHostname        bool              `protobuf:"varint,34,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5729,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5742,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -5782,6 +5976,13 @@ func (x *PoolComponent) GetBackups() *Backups {
 	return nil
 }
 
+func (x *PoolComponent) GetKeepHostname() bool {
+	if x != nil {
+		return x.KeepHostname
+	}
+	return false
+}
+
 // Backups is provisionr.v1.Backups with its defaults.
 type Backups struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -5822,7 +6023,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +6035,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +6048,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Backups) GetPaths() []string {
@@ -6024,7 +6225,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6237,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6250,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -6107,7 +6308,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6119,7 +6320,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6132,7 +6333,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Command) GetName() string {
@@ -6255,7 +6456,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6267,7 +6468,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6280,7 +6481,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Timer) GetName() string {
@@ -6337,7 +6538,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6349,7 +6550,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6362,7 +6563,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Certificate) GetPath() string {
@@ -6408,7 +6609,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6420,7 +6621,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6433,7 +6634,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Repository) GetName() string {
@@ -6498,7 +6699,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6510,7 +6711,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6523,7 +6724,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Package) GetName() string {
@@ -6580,7 +6781,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6793,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6806,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Download) GetPath() string {
@@ -6691,7 +6892,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6703,7 +6904,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6716,7 +6917,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Group) GetName() string {
@@ -6761,7 +6962,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6974,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6987,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -6828,7 +7029,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6840,7 +7041,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6853,7 +7054,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *KernelModule) GetName() string {
@@ -6887,7 +7088,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,7 +7100,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6912,7 +7113,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -6945,7 +7146,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6957,7 +7158,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6970,7 +7171,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -7034,7 +7235,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7247,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7260,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -7094,7 +7295,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7307,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7320,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Route) GetTo() string {
@@ -7156,7 +7357,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7168,7 +7369,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7181,7 +7382,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -7240,7 +7441,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7453,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7466,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *File) GetPath() string {
@@ -7443,7 +7644,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7455,7 +7656,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7468,7 +7669,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -7494,7 +7695,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7506,7 +7707,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7519,7 +7720,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Part) GetLine() string {
@@ -7593,7 +7794,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7605,7 +7806,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7618,7 +7819,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *User) GetName() string {
@@ -7721,7 +7922,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7733,7 +7934,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7746,7 +7947,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -7799,7 +8000,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7811,7 +8012,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7824,7 +8025,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -7893,7 +8094,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8106,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8119,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -7963,7 +8164,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7975,7 +8176,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7988,7 +8189,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Service) GetName() string {
@@ -8107,7 +8308,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8119,7 +8320,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8132,7 +8333,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Dependency) GetPool() string {
@@ -8165,7 +8366,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8177,7 +8378,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8190,7 +8391,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -8246,7 +8447,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8258,7 +8459,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8271,7 +8472,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -8316,7 +8517,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8328,7 +8529,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8341,7 +8542,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Member) GetName() string {
@@ -8452,7 +8653,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8464,7 +8665,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8477,7 +8678,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -8604,7 +8805,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8616,7 +8817,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8629,7 +8830,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -8664,7 +8865,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8676,7 +8877,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8689,7 +8890,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -8756,7 +8957,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8768,7 +8969,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8781,7 +8982,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -8863,7 +9064,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8875,7 +9076,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8888,7 +9089,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -8918,7 +9119,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8930,7 +9131,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8943,7 +9144,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -9026,7 +9227,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9038,7 +9239,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9051,7 +9252,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -9122,7 +9323,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9134,7 +9335,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9147,7 +9348,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Exec) GetId() string {
@@ -9187,7 +9388,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9199,7 +9400,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9212,7 +9413,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -9238,7 +9439,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9250,7 +9451,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9263,7 +9464,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -9354,7 +9555,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9366,7 +9567,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9379,7 +9580,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Verify) GetId() string {
@@ -9398,7 +9599,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9410,7 +9611,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9423,7 +9624,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -9522,7 +9723,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x03ask\x18\t \x01(\v2\r.agent.v1.AskH\x00R\x03ask\x12*\n" +
 	"\x06update\x18\n" +
 	" \x01(\v2\x10.agent.v1.UpdateH\x00R\x06updateB\x06\n" +
-	"\x04kind\"\x8b\x04\n" +
+	"\x04kind\"\xe3\x04\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
@@ -9535,8 +9736,11 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04task\x18\a \x01(\v2\x0e.agent.v1.TaskH\x00R\x04task\x127\n" +
 	"\vread_output\x18\b \x01(\v2\x14.agent.v1.ReadOutputH\x00R\n" +
 	"readOutput\x12-\n" +
+	"\aenforce\x18\t \x01(\v2\x11.agent.v1.EnforceH\x00R\aenforce\x12'\n" +
+	"\x05leave\x18\n" +
+	" \x01(\v2\x0f.agent.v1.LeaveH\x00R\x05leave\x12-\n" +
 	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasureB\x06\n" +
-	"\x04kind\"\xd8\x03\n" +
+	"\x04kind\"\x85\x04\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
@@ -9546,7 +9750,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aupdates\x18\x1e \x01(\v2\x14.agent.v1.UpdateListH\x00R\aupdates\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
-	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x129\n" +
+	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x12+\n" +
+	"\x04left\x18\b \x01(\v2\x15.agent.v1.LeaveResultH\x00R\x04left\x129\n" +
 	"\vmeasurement\x18\x14 \x01(\v2\x15.agent.v1.MeasurementH\x00R\vmeasurementB\x06\n" +
 	"\x04kind\"?\n" +
 	"\aMeasure\x12\x1a\n" +
@@ -9587,10 +9792,17 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\adesired\x18\x01 \x01(\v2\x11.agent.v1.DesiredR\adesired\x123\n" +
 	"\n" +
 	"components\x18\x02 \x03(\v2\x13.agent.v1.ComponentR\n" +
-	"components\"e\n" +
+	"components\"}\n" +
 	"\rPreviewResult\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\vdifferences\x12\x18\n" +
-	"\achecked\x18\x02 \x01(\rR\achecked\"\x0f\n" +
+	"\achecked\x18\x02 \x01(\rR\achecked\x12\x16\n" +
+	"\x06losses\x18\x03 \x03(\tR\x06losses\"K\n" +
+	"\aEnforce\x12\x17\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12'\n" +
+	"\x0faccepted_losses\x18\x02 \x03(\tR\x0eacceptedLosses\"\a\n" +
+	"\x05Leave\"#\n" +
+	"\vLeaveResult\x12\x14\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\x0f\n" +
 	"\rListResources\"F\n" +
 	"\fResourceList\x126\n" +
 	"\tresources\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\tresources\";\n" +
@@ -9849,7 +10061,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x03(\tR\aleftOut\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\x9f\r\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\xc4\r\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -9886,7 +10098,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06timers\x18\x1e \x03(\v2\x0f.agent.v1.TimerR\x06timers\x129\n" +
 	"\fcertificates\x18\x1f \x03(\v2\x15.agent.v1.CertificateR\fcertificates\x12c\n" +
 	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x12+\n" +
-	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x1a<\n" +
+	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x12#\n" +
+	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -10345,7 +10558,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -10380,264 +10593,270 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*Probe)(nil),                  // 30: agent.v1.Probe
 	(*Preview)(nil),                // 31: agent.v1.Preview
 	(*PreviewResult)(nil),          // 32: agent.v1.PreviewResult
-	(*ListResources)(nil),          // 33: agent.v1.ListResources
-	(*ResourceList)(nil),           // 34: agent.v1.ResourceList
-	(*Upgrade)(nil),                // 35: agent.v1.Upgrade
-	(*Reboot)(nil),                 // 36: agent.v1.Reboot
-	(*Task)(nil),                   // 37: agent.v1.Task
-	(*TaskResult)(nil),             // 38: agent.v1.TaskResult
-	(*UnmaskedOutput)(nil),         // 39: agent.v1.UnmaskedOutput
-	(*Mask)(nil),                   // 40: agent.v1.Mask
-	(*ReadOutput)(nil),             // 41: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 42: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 43: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 44: agent.v1.TaskFile
-	(*Examine)(nil),                // 45: agent.v1.Examine
-	(*Examination)(nil),            // 46: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 47: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 48: agent.v1.Check
-	(*Hello)(nil),                  // 49: agent.v1.Hello
-	(*Welcome)(nil),                // 50: agent.v1.Welcome
-	(*Desired)(nil),                // 51: agent.v1.Desired
-	(*Update)(nil),                 // 52: agent.v1.Update
-	(*MemberUpdate)(nil),           // 53: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 54: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 55: agent.v1.Hold
-	(*ComponentRef)(nil),           // 56: agent.v1.ComponentRef
-	(*Want)(nil),                   // 57: agent.v1.Want
-	(*Component)(nil),              // 58: agent.v1.Component
-	(*MachineComponent)(nil),       // 59: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 60: agent.v1.Copy
-	(*CopyProgress)(nil),           // 61: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 62: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 63: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 64: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 65: agent.v1.Recipe
-	(*BakeResult)(nil),             // 66: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 67: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 68: agent.v1.PoolComponent
-	(*Backups)(nil),                // 69: agent.v1.Backups
-	(*BackupReport)(nil),           // 70: agent.v1.BackupReport
-	(*Command)(nil),                // 71: agent.v1.Command
-	(*Timer)(nil),                  // 72: agent.v1.Timer
-	(*Certificate)(nil),            // 73: agent.v1.Certificate
-	(*Repository)(nil),             // 74: agent.v1.Repository
-	(*Package)(nil),                // 75: agent.v1.Package
-	(*Download)(nil),               // 76: agent.v1.Download
-	(*Group)(nil),                  // 77: agent.v1.Group
-	(*Ssh)(nil),                    // 78: agent.v1.Ssh
-	(*KernelModule)(nil),           // 79: agent.v1.KernelModule
-	(*Swap)(nil),                   // 80: agent.v1.Swap
-	(*Filesystem)(nil),             // 81: agent.v1.Filesystem
-	(*Networking)(nil),             // 82: agent.v1.Networking
-	(*Route)(nil),                  // 83: agent.v1.Route
-	(*OsPolicy)(nil),               // 84: agent.v1.OsPolicy
-	(*File)(nil),                   // 85: agent.v1.File
-	(*Parts)(nil),                  // 86: agent.v1.Parts
-	(*Part)(nil),                   // 87: agent.v1.Part
-	(*User)(nil),                   // 88: agent.v1.User
-	(*Firewall)(nil),               // 89: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 90: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 91: agent.v1.PortRange
-	(*Service)(nil),                // 92: agent.v1.Service
-	(*Dependency)(nil),             // 93: agent.v1.Dependency
-	(*Initializer)(nil),            // 94: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 95: agent.v1.MemberChunk
-	(*Member)(nil),                 // 96: agent.v1.Member
-	(*Report)(nil),                 // 97: agent.v1.Report
-	(*Reclaim)(nil),                // 98: agent.v1.Reclaim
-	(*Failure)(nil),                // 99: agent.v1.Failure
-	(*Facts)(nil),                  // 100: agent.v1.Facts
-	(*ReportAck)(nil),              // 101: agent.v1.ReportAck
-	(*Proof)(nil),                  // 102: agent.v1.Proof
-	(*ResourceChange)(nil),         // 103: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 104: agent.v1.Exec
-	(*ExecCancel)(nil),             // 105: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 106: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 107: agent.v1.Verify
-	(*VerifyDone)(nil),             // 108: agent.v1.VerifyDone
-	nil,                            // 109: agent.v1.Task.EnvironmentEntry
-	nil,                            // 110: agent.v1.Task.SecretsEntry
-	nil,                            // 111: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 112: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 113: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 114: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 115: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 116: agent.v1.Backups.EnvironmentEntry
-	nil,                            // 117: agent.v1.Backups.KeepEntry
-	nil,                            // 118: agent.v1.Command.EnvironmentEntry
-	nil,                            // 119: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 120: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 121: google.protobuf.Timestamp
-	(*ListUpdates)(nil),            // 122: agent.v1.ListUpdates
-	(*UpdateList)(nil),             // 123: agent.v1.UpdateList
-	(*durationpb.Duration)(nil),    // 124: google.protobuf.Duration
+	(*Enforce)(nil),                // 33: agent.v1.Enforce
+	(*Leave)(nil),                  // 34: agent.v1.Leave
+	(*LeaveResult)(nil),            // 35: agent.v1.LeaveResult
+	(*ListResources)(nil),          // 36: agent.v1.ListResources
+	(*ResourceList)(nil),           // 37: agent.v1.ResourceList
+	(*Upgrade)(nil),                // 38: agent.v1.Upgrade
+	(*Reboot)(nil),                 // 39: agent.v1.Reboot
+	(*Task)(nil),                   // 40: agent.v1.Task
+	(*TaskResult)(nil),             // 41: agent.v1.TaskResult
+	(*UnmaskedOutput)(nil),         // 42: agent.v1.UnmaskedOutput
+	(*Mask)(nil),                   // 43: agent.v1.Mask
+	(*ReadOutput)(nil),             // 44: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 45: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 46: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 47: agent.v1.TaskFile
+	(*Examine)(nil),                // 48: agent.v1.Examine
+	(*Examination)(nil),            // 49: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 50: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 51: agent.v1.Check
+	(*Hello)(nil),                  // 52: agent.v1.Hello
+	(*Welcome)(nil),                // 53: agent.v1.Welcome
+	(*Desired)(nil),                // 54: agent.v1.Desired
+	(*Update)(nil),                 // 55: agent.v1.Update
+	(*MemberUpdate)(nil),           // 56: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 57: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 58: agent.v1.Hold
+	(*ComponentRef)(nil),           // 59: agent.v1.ComponentRef
+	(*Want)(nil),                   // 60: agent.v1.Want
+	(*Component)(nil),              // 61: agent.v1.Component
+	(*MachineComponent)(nil),       // 62: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 63: agent.v1.Copy
+	(*CopyProgress)(nil),           // 64: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 65: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 66: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 67: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 68: agent.v1.Recipe
+	(*BakeResult)(nil),             // 69: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 70: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 71: agent.v1.PoolComponent
+	(*Backups)(nil),                // 72: agent.v1.Backups
+	(*BackupReport)(nil),           // 73: agent.v1.BackupReport
+	(*Command)(nil),                // 74: agent.v1.Command
+	(*Timer)(nil),                  // 75: agent.v1.Timer
+	(*Certificate)(nil),            // 76: agent.v1.Certificate
+	(*Repository)(nil),             // 77: agent.v1.Repository
+	(*Package)(nil),                // 78: agent.v1.Package
+	(*Download)(nil),               // 79: agent.v1.Download
+	(*Group)(nil),                  // 80: agent.v1.Group
+	(*Ssh)(nil),                    // 81: agent.v1.Ssh
+	(*KernelModule)(nil),           // 82: agent.v1.KernelModule
+	(*Swap)(nil),                   // 83: agent.v1.Swap
+	(*Filesystem)(nil),             // 84: agent.v1.Filesystem
+	(*Networking)(nil),             // 85: agent.v1.Networking
+	(*Route)(nil),                  // 86: agent.v1.Route
+	(*OsPolicy)(nil),               // 87: agent.v1.OsPolicy
+	(*File)(nil),                   // 88: agent.v1.File
+	(*Parts)(nil),                  // 89: agent.v1.Parts
+	(*Part)(nil),                   // 90: agent.v1.Part
+	(*User)(nil),                   // 91: agent.v1.User
+	(*Firewall)(nil),               // 92: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 93: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 94: agent.v1.PortRange
+	(*Service)(nil),                // 95: agent.v1.Service
+	(*Dependency)(nil),             // 96: agent.v1.Dependency
+	(*Initializer)(nil),            // 97: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 98: agent.v1.MemberChunk
+	(*Member)(nil),                 // 99: agent.v1.Member
+	(*Report)(nil),                 // 100: agent.v1.Report
+	(*Reclaim)(nil),                // 101: agent.v1.Reclaim
+	(*Failure)(nil),                // 102: agent.v1.Failure
+	(*Facts)(nil),                  // 103: agent.v1.Facts
+	(*ReportAck)(nil),              // 104: agent.v1.ReportAck
+	(*Proof)(nil),                  // 105: agent.v1.Proof
+	(*ResourceChange)(nil),         // 106: agent.v1.ResourceChange
+	(*Exec)(nil),                   // 107: agent.v1.Exec
+	(*ExecCancel)(nil),             // 108: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 109: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 110: agent.v1.Verify
+	(*VerifyDone)(nil),             // 111: agent.v1.VerifyDone
+	nil,                            // 112: agent.v1.Task.EnvironmentEntry
+	nil,                            // 113: agent.v1.Task.SecretsEntry
+	nil,                            // 114: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 115: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 116: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 117: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 118: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 119: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 120: agent.v1.Backups.KeepEntry
+	nil,                            // 121: agent.v1.Command.EnvironmentEntry
+	nil,                            // 122: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 123: agent.v1.Ssh.SettingsEntry
+	(*timestamppb.Timestamp)(nil),  // 124: google.protobuf.Timestamp
+	(*ListUpdates)(nil),            // 125: agent.v1.ListUpdates
+	(*UpdateList)(nil),             // 126: agent.v1.UpdateList
+	(*durationpb.Duration)(nil),    // 127: google.protobuf.Duration
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	121, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	121, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	124, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	124, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
 	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	49,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	57,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	97,  // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	106, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	108, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	52,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	60,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	100, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	109, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	111, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
 	24,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	50,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	51,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	58,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	104, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	105, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	107, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	101, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	53,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	54,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	61,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	107, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	108, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	110, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	104, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
 	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
 	23,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	52,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	55,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
 	30,  // 21: agent.v1.Ask.probe:type_name -> agent.v1.Probe
 	31,  // 22: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	33,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	122, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
-	35,  // 25: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	36,  // 26: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	45,  // 27: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	37,  // 28: agent.v1.Ask.task:type_name -> agent.v1.Task
-	41,  // 29: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	25,  // 30: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	29,  // 31: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	32,  // 32: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	34,  // 33: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	123, // 34: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
-	46,  // 35: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	38,  // 36: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	42,  // 37: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	26,  // 38: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	121, // 39: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	28,  // 40: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	27,  // 41: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	123, // 42: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
-	121, // 43: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
-	5,   // 44: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	51,  // 45: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	58,  // 46: agent.v1.Preview.components:type_name -> agent.v1.Component
-	103, // 47: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	103, // 48: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	109, // 49: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	124, // 50: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	124, // 51: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	110, // 52: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	40,  // 53: agent.v1.Task.masks:type_name -> agent.v1.Mask
-	44,  // 54: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	121, // 55: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	121, // 56: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	39,  // 57: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
-	40,  // 58: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	124, // 59: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	43,  // 60: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	48,  // 61: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	47,  // 62: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	124, // 63: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	121, // 64: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	121, // 65: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 66: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	56,  // 67: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	55,  // 68: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	56,  // 69: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	55,  // 70: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	53,  // 71: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	96,  // 72: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	121, // 73: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	67,  // 74: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	111, // 75: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	62,  // 76: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	112, // 77: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	60,  // 78: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	64,  // 79: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	59,  // 80: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	68,  // 81: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	74,  // 82: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	75,  // 83: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	85,  // 84: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	88,  // 85: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	124, // 86: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	89,  // 87: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	92,  // 88: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	113, // 89: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	76,  // 90: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	77,  // 91: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	78,  // 92: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	114, // 93: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	79,  // 94: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	80,  // 95: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	81,  // 96: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	82,  // 97: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	84,  // 98: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 99: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	48,  // 100: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	71,  // 101: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	72,  // 102: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	73,  // 103: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	115, // 104: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	69,  // 105: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	116, // 106: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	117, // 107: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	124, // 108: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	124, // 109: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	124, // 110: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	121, // 111: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	118, // 112: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	124, // 113: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	119, // 114: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	124, // 115: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	120, // 116: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	83,  // 117: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	86,  // 118: agent.v1.File.parts:type_name -> agent.v1.Parts
-	87,  // 119: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	90,  // 120: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	90,  // 121: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	91,  // 122: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	93,  // 123: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	94,  // 124: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	124, // 125: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	96,  // 126: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	102, // 127: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	103, // 128: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	100, // 129: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	99,  // 130: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	98,  // 131: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	61,  // 132: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 133: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	28,  // 134: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	70,  // 135: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 136: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	99,  // 137: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	121, // 138: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	99,  // 139: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	124, // 140: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 141: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 142: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 143: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 144: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 145: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 146: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 147: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 148: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 149: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 150: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 151: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 152: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 153: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 154: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 155: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 156: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 157: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 158: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	150, // [150:159] is the sub-list for method output_type
-	141, // [141:150] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	36,  // 23: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	125, // 24: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	38,  // 25: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	39,  // 26: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	48,  // 27: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	40,  // 28: agent.v1.Ask.task:type_name -> agent.v1.Task
+	44,  // 29: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	33,  // 30: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
+	34,  // 31: agent.v1.Ask.leave:type_name -> agent.v1.Leave
+	25,  // 32: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	29,  // 33: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	32,  // 34: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	37,  // 35: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	126, // 36: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	49,  // 37: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	41,  // 38: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	45,  // 39: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	35,  // 40: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
+	26,  // 41: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	124, // 42: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	28,  // 43: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	27,  // 44: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	126, // 45: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	124, // 46: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	5,   // 47: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	54,  // 48: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	61,  // 49: agent.v1.Preview.components:type_name -> agent.v1.Component
+	106, // 50: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	106, // 51: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	112, // 52: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	127, // 53: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	127, // 54: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	113, // 55: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	43,  // 56: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	47,  // 57: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	124, // 58: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	124, // 59: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	42,  // 60: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	43,  // 61: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	127, // 62: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	46,  // 63: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	51,  // 64: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	50,  // 65: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	127, // 66: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	124, // 67: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	124, // 68: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	20,  // 69: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	59,  // 70: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	58,  // 71: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	59,  // 72: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	58,  // 73: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	56,  // 74: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	99,  // 75: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	124, // 76: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	70,  // 77: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	114, // 78: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	65,  // 79: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	115, // 80: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	63,  // 81: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	67,  // 82: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	62,  // 83: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	71,  // 84: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	77,  // 85: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	78,  // 86: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	88,  // 87: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	91,  // 88: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	127, // 89: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	92,  // 90: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	95,  // 91: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	116, // 92: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	79,  // 93: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	80,  // 94: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	81,  // 95: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	117, // 96: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	82,  // 97: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	83,  // 98: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	84,  // 99: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	85,  // 100: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	87,  // 101: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	7,   // 102: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	51,  // 103: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	74,  // 104: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	75,  // 105: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	76,  // 106: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	118, // 107: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	72,  // 108: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	119, // 109: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	120, // 110: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	127, // 111: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	127, // 112: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	127, // 113: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	124, // 114: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	121, // 115: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	127, // 116: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	122, // 117: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	127, // 118: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	123, // 119: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	86,  // 120: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	89,  // 121: agent.v1.File.parts:type_name -> agent.v1.Parts
+	90,  // 122: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	93,  // 123: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	93,  // 124: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	94,  // 125: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	96,  // 126: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	97,  // 127: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	127, // 128: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	99,  // 129: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	105, // 130: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	106, // 131: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	103, // 132: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	102, // 133: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	101, // 134: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	64,  // 135: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 136: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	28,  // 137: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	73,  // 138: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	1,   // 139: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	102, // 140: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	124, // 141: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	102, // 142: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	127, // 143: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	17,  // 144: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	18,  // 145: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	21,  // 146: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	3,   // 147: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 148: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	9,   // 149: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	11,  // 150: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	13,  // 151: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	15,  // 152: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	19,  // 153: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	19,  // 154: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	22,  // 155: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	4,   // 156: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 157: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	10,  // 158: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	12,  // 159: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	14,  // 160: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	16,  // 161: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	153, // [153:162] is the sub-list for method output_type
+	144, // [144:153] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -10676,6 +10895,8 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Examine)(nil),
 		(*Ask_Task)(nil),
 		(*Ask_ReadOutput)(nil),
+		(*Ask_Enforce)(nil),
+		(*Ask_Leave)(nil),
 		(*Ask_Measure)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[21].OneofWrappers = []any{
@@ -10686,10 +10907,11 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
 		(*Answer_Output)(nil),
+		(*Answer_Left)(nil),
 		(*Answer_Measurement)(nil),
 	}
 	file_agent_v1_agent_proto_msgTypes[23].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[82].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -10698,11 +10920,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[85].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[89].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[99].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[103].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[88].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[92].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[102].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[106].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -10714,7 +10936,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   118,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

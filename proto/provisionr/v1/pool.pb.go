@@ -1033,6 +1033,8 @@ type PoolSpec struct {
 	Verify *VerifyPolicy `protobuf:"bytes,31,opt,name=verify,proto3" json:"verify,omitempty"`
 	// Either enforce, which corrects differences, or audit, which only reports them. Default: enforce.
 	Mode string `protobuf:"bytes,32,opt,name=mode,proto3" json:"mode,omitempty"`
+	// Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
+	KeepHostname bool `protobuf:"varint,89,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
 	// Binaries and archives to download and verify by hash.
 	Downloads []*Download `protobuf:"bytes,40,rep,name=downloads,proto3" json:"downloads,omitempty"`
 	// Unix groups. They are created before the accounts.
@@ -1353,6 +1355,13 @@ func (x *PoolSpec) GetMode() string {
 		return x.Mode
 	}
 	return ""
+}
+
+func (x *PoolSpec) GetKeepHostname() bool {
+	if x != nil {
+		return x.KeepHostname
+	}
+	return false
 }
 
 func (x *PoolSpec) GetDownloads() []*Download {
@@ -2770,7 +2779,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xfc'\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xd9(\n" +
 	"\bPoolSpec\x12 \n" +
 	"\x04size\x18\x01 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01R\x04size\x12,\n" +
 	"\bmin_size\x18\x02 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01H\x00R\aminSize\x88\x01\x01\x12\x1e\n" +
@@ -2811,7 +2820,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\ascaling\x18\x18 \x01(\v2\x16.provisionr.v1.ScalingB\x04\xb0\xed\x18\x05R\ascaling\x123\n" +
 	"\x06safety\x18\x1e \x01(\v2\x15.provisionr.v1.SafetyB\x04\xd0\xf1\x18\x01R\x06safety\x129\n" +
 	"\x06verify\x18\x1f \x01(\v2\x1b.provisionr.v1.VerifyPolicyB\x04\xd0\xf1\x18\x01R\x06verify\x12/\n" +
-	"\x04mode\x18  \x01(\tB\x1b\xbaH\x14r\x12R\x00R\aenforceR\x05audit\xd0\xf1\x18\x01R\x04mode\x12\x92\x01\n" +
+	"\x04mode\x18  \x01(\tB\x1b\xbaH\x14r\x12R\x00R\aenforceR\x05audit\xd0\xf1\x18\x01R\x04mode\x12[\n" +
+	"\rkeep_hostname\x18Y \x01(\bB6\xb0\xed\x18\a\xd0\xf1\x18\x01\xda\xf1\x18*\x18\x01:&the machines lose their own host namesR\fkeepHostname\x12\x92\x01\n" +
 	"\tdownloads\x18( \x03(\v2\x17.provisionr.v1.DownloadB[\xbaH\x06\x92\x01\x03\x10\xc8\x01\xd0\xf1\x18\x01\xda\xf1\x18J\n" +
 	"\tdownloads:=download {path} is removed; the original, if any, is restoredR\tdownloads\x12A\n" +
 	"\x06groups\x18) \x03(\v2\x14.provisionr.v1.GroupB\x13\xbaH\x06\x92\x01\x03\x10\xc8\x01\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\x06groups\x12*\n" +

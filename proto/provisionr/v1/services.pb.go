@@ -213,7 +213,9 @@ type MachinePlan struct {
 	// The number of resources compared.
 	Checked uint32 `protobuf:"varint,4,opt,name=checked,proto3" json:"checked,omitempty"`
 	// Why the machine could not be queried. Empty on success.
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// For a machine in audit mode: the listening ports and the logins that enforcing would cost it, one sentence each.
+	Losses        []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +283,13 @@ func (x *MachinePlan) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *MachinePlan) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
 }
 
 type ResourcePlan struct {
@@ -3738,8 +3747,10 @@ type AdoptMachineRequest struct {
 	// A slot in a pool with a static provider, for example db-1, or a machine ID.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The machine's address in its network. Required unless one is already recorded.
-	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Address   string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The machine only reports differences until EnforceMachine, whatever its pool's mode.
+	Audit         bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3795,11 +3806,20 @@ func (x *AdoptMachineRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *AdoptMachineRequest) GetAudit() bool {
+	if x != nil {
+		return x.Audit
+	}
+	return false
+}
+
 type AdoptMachineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A command line to run as root on the machine. It contains the machine's one-time join token.
-	Command       string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	Machine       *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	Command string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	Machine *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
+	// Confirms the request's audit, which servers before 0.4.0 ignore.
+	Audit         bool `protobuf:"varint,3,opt,name=audit,proto3" json:"audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3848,6 +3868,225 @@ func (x *AdoptMachineResponse) GetMachine() *Machine {
 	return nil
 }
 
+func (x *AdoptMachineResponse) GetAudit() bool {
+	if x != nil {
+		return x.Audit
+	}
+	return false
+}
+
+type EnforceMachineRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Report what would be lost without changing anything.
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The losses that a dry run reported. The request fails if there is any other.
+	AcceptedLosses []string `protobuf:"bytes,3,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *EnforceMachineRequest) Reset() {
+	*x = EnforceMachineRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnforceMachineRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnforceMachineRequest) ProtoMessage() {}
+
+func (x *EnforceMachineRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnforceMachineRequest.ProtoReflect.Descriptor instead.
+func (*EnforceMachineRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *EnforceMachineRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EnforceMachineRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *EnforceMachineRequest) GetAcceptedLosses() []string {
+	if x != nil {
+		return x.AcceptedLosses
+	}
+	return nil
+}
+
+type EnforceMachineResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The listening ports and the logins that the machine loses, one sentence each.
+	Losses        []string `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnforceMachineResponse) Reset() {
+	*x = EnforceMachineResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnforceMachineResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnforceMachineResponse) ProtoMessage() {}
+
+func (x *EnforceMachineResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnforceMachineResponse.ProtoReflect.Descriptor instead.
+func (*EnforceMachineResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *EnforceMachineResponse) GetLosses() []string {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+type LeaveMachineRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveMachineRequest) Reset() {
+	*x = LeaveMachineRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveMachineRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveMachineRequest) ProtoMessage() {}
+
+func (x *LeaveMachineRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveMachineRequest.ProtoReflect.Descriptor instead.
+func (*LeaveMachineRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *LeaveMachineRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LeaveMachineRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type LeaveMachineResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What could not be given back exactly, one sentence each.
+	Notes         []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
+	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaveMachineResponse) Reset() {
+	*x = LeaveMachineResponse{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaveMachineResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaveMachineResponse) ProtoMessage() {}
+
+func (x *LeaveMachineResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaveMachineResponse.ProtoReflect.Descriptor instead.
+func (*LeaveMachineResponse) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *LeaveMachineResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *LeaveMachineResponse) GetVersion() *Version {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
 type ListMachinesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Restricts the result to one pool. Default: all pools.
@@ -3873,7 +4112,7 @@ type ListMachinesRequest struct {
 
 func (x *ListMachinesRequest) Reset() {
 	*x = ListMachinesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3885,7 +4124,7 @@ func (x *ListMachinesRequest) String() string {
 func (*ListMachinesRequest) ProtoMessage() {}
 
 func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[53]
+	mi := &file_provisionr_v1_services_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3898,7 +4137,7 @@ func (x *ListMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesRequest.ProtoReflect.Descriptor instead.
 func (*ListMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{53}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListMachinesRequest) GetPool() string {
@@ -3983,7 +4222,7 @@ type ListMachinesResponse struct {
 
 func (x *ListMachinesResponse) Reset() {
 	*x = ListMachinesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4234,7 @@ func (x *ListMachinesResponse) String() string {
 func (*ListMachinesResponse) ProtoMessage() {}
 
 func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[54]
+	mi := &file_provisionr_v1_services_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4247,7 @@ func (x *ListMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachinesResponse.ProtoReflect.Descriptor instead.
 func (*ListMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{54}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListMachinesResponse) GetMachines() []*Machine {
@@ -4042,7 +4281,7 @@ type GetMachineRequest struct {
 
 func (x *GetMachineRequest) Reset() {
 	*x = GetMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4293,7 @@ func (x *GetMachineRequest) String() string {
 func (*GetMachineRequest) ProtoMessage() {}
 
 func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[55]
+	mi := &file_provisionr_v1_services_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4306,7 @@ func (x *GetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMachineRequest.ProtoReflect.Descriptor instead.
 func (*GetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{55}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetMachineRequest) GetName() string {
@@ -4105,7 +4344,7 @@ type MachineUsage struct {
 
 func (x *MachineUsage) Reset() {
 	*x = MachineUsage{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4356,7 @@ func (x *MachineUsage) String() string {
 func (*MachineUsage) ProtoMessage() {}
 
 func (x *MachineUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[56]
+	mi := &file_provisionr_v1_services_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4369,7 @@ func (x *MachineUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineUsage.ProtoReflect.Descriptor instead.
 func (*MachineUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{56}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MachineUsage) GetCpuBusy() float64 {
@@ -4201,7 +4440,7 @@ type ServiceState struct {
 
 func (x *ServiceState) Reset() {
 	*x = ServiceState{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4452,7 @@ func (x *ServiceState) String() string {
 func (*ServiceState) ProtoMessage() {}
 
 func (x *ServiceState) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[57]
+	mi := &file_provisionr_v1_services_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4465,7 @@ func (x *ServiceState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceState.ProtoReflect.Descriptor instead.
 func (*ServiceState) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{57}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ServiceState) GetUnit() string {
@@ -4274,7 +4513,7 @@ type ListResourcesResponse struct {
 
 func (x *ListResourcesResponse) Reset() {
 	*x = ListResourcesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4525,7 @@ func (x *ListResourcesResponse) String() string {
 func (*ListResourcesResponse) ProtoMessage() {}
 
 func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[58]
+	mi := &file_provisionr_v1_services_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4538,7 @@ func (x *ListResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ListResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{58}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListResourcesResponse) GetResources() []*ResourceStatus {
@@ -4330,7 +4569,7 @@ type ResourceStatus struct {
 
 func (x *ResourceStatus) Reset() {
 	*x = ResourceStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +4581,7 @@ func (x *ResourceStatus) String() string {
 func (*ResourceStatus) ProtoMessage() {}
 
 func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[59]
+	mi := &file_provisionr_v1_services_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +4594,7 @@ func (x *ResourceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceStatus.ProtoReflect.Descriptor instead.
 func (*ResourceStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{59}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ResourceStatus) GetResource() string {
@@ -4410,7 +4649,7 @@ type DeleteMachineRequest struct {
 
 func (x *DeleteMachineRequest) Reset() {
 	*x = DeleteMachineRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4422,7 +4661,7 @@ func (x *DeleteMachineRequest) String() string {
 func (*DeleteMachineRequest) ProtoMessage() {}
 
 func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[60]
+	mi := &file_provisionr_v1_services_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,7 +4674,7 @@ func (x *DeleteMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMachineRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMachineRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{60}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeleteMachineRequest) GetName() string {
@@ -4470,7 +4709,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4721,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[61]
+	mi := &file_provisionr_v1_services_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4734,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{61}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ExecRequest) GetSelector() string {
@@ -4550,7 +4789,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4562,7 +4801,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[62]
+	mi := &file_provisionr_v1_services_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4575,7 +4814,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{62}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ExecResponse) GetMachine() string {
@@ -4677,7 +4916,7 @@ type MachineExplanation struct {
 
 func (x *MachineExplanation) Reset() {
 	*x = MachineExplanation{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4928,7 @@ func (x *MachineExplanation) String() string {
 func (*MachineExplanation) ProtoMessage() {}
 
 func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[63]
+	mi := &file_provisionr_v1_services_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4941,7 @@ func (x *MachineExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineExplanation.ProtoReflect.Descriptor instead.
 func (*MachineExplanation) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{63}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MachineExplanation) GetMachine() string {
@@ -4767,7 +5006,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +5018,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[64]
+	mi := &file_provisionr_v1_services_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +5031,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{64}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExplanationStep) GetStage() string {
@@ -4849,7 +5088,7 @@ type GetUserDataResponse struct {
 
 func (x *GetUserDataResponse) Reset() {
 	*x = GetUserDataResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +5100,7 @@ func (x *GetUserDataResponse) String() string {
 func (*GetUserDataResponse) ProtoMessage() {}
 
 func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[65]
+	mi := &file_provisionr_v1_services_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +5113,7 @@ func (x *GetUserDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUserDataResponse.ProtoReflect.Descriptor instead.
 func (*GetUserDataResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{65}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetUserDataResponse) GetUserData() string {
@@ -4900,7 +5139,7 @@ type GetConsoleRequest struct {
 
 func (x *GetConsoleRequest) Reset() {
 	*x = GetConsoleRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5151,7 @@ func (x *GetConsoleRequest) String() string {
 func (*GetConsoleRequest) ProtoMessage() {}
 
 func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[66]
+	mi := &file_provisionr_v1_services_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5164,7 @@ func (x *GetConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleRequest.ProtoReflect.Descriptor instead.
 func (*GetConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{66}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetConsoleRequest) GetName() string {
@@ -4944,7 +5183,7 @@ type GetConsoleResponse struct {
 
 func (x *GetConsoleResponse) Reset() {
 	*x = GetConsoleResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4956,7 +5195,7 @@ func (x *GetConsoleResponse) String() string {
 func (*GetConsoleResponse) ProtoMessage() {}
 
 func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[67]
+	mi := &file_provisionr_v1_services_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4969,7 +5208,7 @@ func (x *GetConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConsoleResponse.ProtoReflect.Descriptor instead.
 func (*GetConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{67}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetConsoleResponse) GetConsole() string {
@@ -4990,7 +5229,7 @@ type ListZoneKeysRequest struct {
 
 func (x *ListZoneKeysRequest) Reset() {
 	*x = ListZoneKeysRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5002,7 +5241,7 @@ func (x *ListZoneKeysRequest) String() string {
 func (*ListZoneKeysRequest) ProtoMessage() {}
 
 func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[68]
+	mi := &file_provisionr_v1_services_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5015,7 +5254,7 @@ func (x *ListZoneKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{68}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ListZoneKeysRequest) GetConsistency() Consistency {
@@ -5042,7 +5281,7 @@ type ListZoneKeysResponse struct {
 
 func (x *ListZoneKeysResponse) Reset() {
 	*x = ListZoneKeysResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5293,7 @@ func (x *ListZoneKeysResponse) String() string {
 func (*ListZoneKeysResponse) ProtoMessage() {}
 
 func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[69]
+	mi := &file_provisionr_v1_services_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5306,7 @@ func (x *ListZoneKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZoneKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListZoneKeysResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{69}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ListZoneKeysResponse) GetKeys() []*ZoneKeyInfo {
@@ -5103,7 +5342,7 @@ type ZoneKeyInfo struct {
 
 func (x *ZoneKeyInfo) Reset() {
 	*x = ZoneKeyInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5354,7 @@ func (x *ZoneKeyInfo) String() string {
 func (*ZoneKeyInfo) ProtoMessage() {}
 
 func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[70]
+	mi := &file_provisionr_v1_services_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5367,7 @@ func (x *ZoneKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ZoneKeyInfo.ProtoReflect.Descriptor instead.
 func (*ZoneKeyInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{70}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ZoneKeyInfo) GetOrigin() string {
@@ -5190,7 +5429,7 @@ type RollZoneKeyRequest struct {
 
 func (x *RollZoneKeyRequest) Reset() {
 	*x = RollZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5441,7 @@ func (x *RollZoneKeyRequest) String() string {
 func (*RollZoneKeyRequest) ProtoMessage() {}
 
 func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[71]
+	mi := &file_provisionr_v1_services_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5454,7 @@ func (x *RollZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*RollZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{71}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RollZoneKeyRequest) GetOrigin() string {
@@ -5243,7 +5482,7 @@ type ActivateZoneKeyRequest struct {
 
 func (x *ActivateZoneKeyRequest) Reset() {
 	*x = ActivateZoneKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5255,7 +5494,7 @@ func (x *ActivateZoneKeyRequest) String() string {
 func (*ActivateZoneKeyRequest) ProtoMessage() {}
 
 func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[72]
+	mi := &file_provisionr_v1_services_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5268,7 +5507,7 @@ func (x *ActivateZoneKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateZoneKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateZoneKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{72}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ActivateZoneKeyRequest) GetOrigin() string {
@@ -5301,7 +5540,7 @@ type AuditProviderRequest struct {
 
 func (x *AuditProviderRequest) Reset() {
 	*x = AuditProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5552,7 @@ func (x *AuditProviderRequest) String() string {
 func (*AuditProviderRequest) ProtoMessage() {}
 
 func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[73]
+	mi := &file_provisionr_v1_services_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5565,7 @@ func (x *AuditProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderRequest.ProtoReflect.Descriptor instead.
 func (*AuditProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{73}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AuditProviderRequest) GetName() string {
@@ -5348,7 +5587,7 @@ type AuditProviderResponse struct {
 
 func (x *AuditProviderResponse) Reset() {
 	*x = AuditProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5599,7 @@ func (x *AuditProviderResponse) String() string {
 func (*AuditProviderResponse) ProtoMessage() {}
 
 func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[74]
+	mi := &file_provisionr_v1_services_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5612,7 @@ func (x *AuditProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditProviderResponse.ProtoReflect.Descriptor instead.
 func (*AuditProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{74}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AuditProviderResponse) GetEntries() []*AuditEntry {
@@ -5412,7 +5651,7 @@ type CheckProviderRequest struct {
 
 func (x *CheckProviderRequest) Reset() {
 	*x = CheckProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5663,7 @@ func (x *CheckProviderRequest) String() string {
 func (*CheckProviderRequest) ProtoMessage() {}
 
 func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[75]
+	mi := &file_provisionr_v1_services_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5676,7 @@ func (x *CheckProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderRequest.ProtoReflect.Descriptor instead.
 func (*CheckProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{75}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CheckProviderRequest) GetName() string {
@@ -5483,7 +5722,7 @@ type CheckProviderResponse struct {
 
 func (x *CheckProviderResponse) Reset() {
 	*x = CheckProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5734,7 @@ func (x *CheckProviderResponse) String() string {
 func (*CheckProviderResponse) ProtoMessage() {}
 
 func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[76]
+	mi := &file_provisionr_v1_services_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5747,7 @@ func (x *CheckProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckProviderResponse.ProtoReflect.Descriptor instead.
 func (*CheckProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{76}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CheckProviderResponse) GetFindings() []*ProviderFinding {
@@ -5551,7 +5790,7 @@ type LoseProviderRequest struct {
 
 func (x *LoseProviderRequest) Reset() {
 	*x = LoseProviderRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5563,7 +5802,7 @@ func (x *LoseProviderRequest) String() string {
 func (*LoseProviderRequest) ProtoMessage() {}
 
 func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[77]
+	mi := &file_provisionr_v1_services_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5576,7 +5815,7 @@ func (x *LoseProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderRequest.ProtoReflect.Descriptor instead.
 func (*LoseProviderRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{77}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LoseProviderRequest) GetName() string {
@@ -5613,7 +5852,7 @@ type LoseProviderResponse struct {
 
 func (x *LoseProviderResponse) Reset() {
 	*x = LoseProviderResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5625,7 +5864,7 @@ func (x *LoseProviderResponse) String() string {
 func (*LoseProviderResponse) ProtoMessage() {}
 
 func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[78]
+	mi := &file_provisionr_v1_services_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5638,7 +5877,7 @@ func (x *LoseProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseProviderResponse.ProtoReflect.Descriptor instead.
 func (*LoseProviderResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{78}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LoseProviderResponse) GetMachines() []string {
@@ -5688,7 +5927,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5700,7 +5939,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[79]
+	mi := &file_provisionr_v1_services_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5713,7 +5952,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{79}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AuditEntry) GetMachine() string {
@@ -5798,7 +6037,7 @@ type ListInfraRequest struct {
 
 func (x *ListInfraRequest) Reset() {
 	*x = ListInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +6049,7 @@ func (x *ListInfraRequest) String() string {
 func (*ListInfraRequest) ProtoMessage() {}
 
 func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[80]
+	mi := &file_provisionr_v1_services_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +6062,7 @@ func (x *ListInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInfraRequest.ProtoReflect.Descriptor instead.
 func (*ListInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{80}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListInfraRequest) GetConsistency() Consistency {
@@ -5880,7 +6119,7 @@ type ListZonesResponse struct {
 
 func (x *ListZonesResponse) Reset() {
 	*x = ListZonesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5892,7 +6131,7 @@ func (x *ListZonesResponse) String() string {
 func (*ListZonesResponse) ProtoMessage() {}
 
 func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[81]
+	mi := &file_provisionr_v1_services_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5905,7 +6144,7 @@ func (x *ListZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListZonesResponse.ProtoReflect.Descriptor instead.
 func (*ListZonesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{81}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListZonesResponse) GetZones() []*Zone {
@@ -5941,7 +6180,7 @@ type ListNetworksResponse struct {
 
 func (x *ListNetworksResponse) Reset() {
 	*x = ListNetworksResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5953,7 +6192,7 @@ func (x *ListNetworksResponse) String() string {
 func (*ListNetworksResponse) ProtoMessage() {}
 
 func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[82]
+	mi := &file_provisionr_v1_services_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5966,7 +6205,7 @@ func (x *ListNetworksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNetworksResponse.ProtoReflect.Descriptor instead.
 func (*ListNetworksResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{82}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListNetworksResponse) GetNetworks() []*Network {
@@ -6002,7 +6241,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6253,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[83]
+	mi := &file_provisionr_v1_services_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6266,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{83}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*Provider {
@@ -6066,7 +6305,7 @@ type DeleteInfraRequest struct {
 
 func (x *DeleteInfraRequest) Reset() {
 	*x = DeleteInfraRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6317,7 @@ func (x *DeleteInfraRequest) String() string {
 func (*DeleteInfraRequest) ProtoMessage() {}
 
 func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[84]
+	mi := &file_provisionr_v1_services_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6330,7 @@ func (x *DeleteInfraRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInfraRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInfraRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{84}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeleteInfraRequest) GetKind() string {
@@ -6139,7 +6378,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6151,7 +6390,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[85]
+	mi := &file_provisionr_v1_services_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6164,7 +6403,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{85}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetObjectRequest) GetName() string {
@@ -6193,7 +6432,7 @@ type PutRecordRequest struct {
 
 func (x *PutRecordRequest) Reset() {
 	*x = PutRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6205,7 +6444,7 @@ func (x *PutRecordRequest) String() string {
 func (*PutRecordRequest) ProtoMessage() {}
 
 func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[86]
+	mi := &file_provisionr_v1_services_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6218,7 +6457,7 @@ func (x *PutRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRecordRequest.ProtoReflect.Descriptor instead.
 func (*PutRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{86}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PutRecordRequest) GetZone() string {
@@ -6255,7 +6494,7 @@ type DeleteRecordRequest struct {
 
 func (x *DeleteRecordRequest) Reset() {
 	*x = DeleteRecordRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6267,7 +6506,7 @@ func (x *DeleteRecordRequest) String() string {
 func (*DeleteRecordRequest) ProtoMessage() {}
 
 func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[87]
+	mi := &file_provisionr_v1_services_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6280,7 +6519,7 @@ func (x *DeleteRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{87}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DeleteRecordRequest) GetZone() string {
@@ -6323,7 +6562,7 @@ type ListRecordsRequest struct {
 
 func (x *ListRecordsRequest) Reset() {
 	*x = ListRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6335,7 +6574,7 @@ func (x *ListRecordsRequest) String() string {
 func (*ListRecordsRequest) ProtoMessage() {}
 
 func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[88]
+	mi := &file_provisionr_v1_services_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6348,7 +6587,7 @@ func (x *ListRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{88}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListRecordsRequest) GetConsistency() Consistency {
@@ -6405,7 +6644,7 @@ type ListRecordsResponse struct {
 
 func (x *ListRecordsResponse) Reset() {
 	*x = ListRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6417,7 +6656,7 @@ func (x *ListRecordsResponse) String() string {
 func (*ListRecordsResponse) ProtoMessage() {}
 
 func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[89]
+	mi := &file_provisionr_v1_services_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6430,7 +6669,7 @@ func (x *ListRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{89}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListRecordsResponse) GetRecords() []*Record {
@@ -6468,7 +6707,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6719,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[90]
+	mi := &file_provisionr_v1_services_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6732,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{90}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Record) GetName() string {
@@ -6543,7 +6782,7 @@ type ListVpnsResponse struct {
 
 func (x *ListVpnsResponse) Reset() {
 	*x = ListVpnsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6555,7 +6794,7 @@ func (x *ListVpnsResponse) String() string {
 func (*ListVpnsResponse) ProtoMessage() {}
 
 func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[91]
+	mi := &file_provisionr_v1_services_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6568,7 +6807,7 @@ func (x *ListVpnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnsResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{91}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListVpnsResponse) GetVpns() []*Vpn {
@@ -6612,7 +6851,7 @@ type ListVpnPeersRequest struct {
 
 func (x *ListVpnPeersRequest) Reset() {
 	*x = ListVpnPeersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6863,7 @@ func (x *ListVpnPeersRequest) String() string {
 func (*ListVpnPeersRequest) ProtoMessage() {}
 
 func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[92]
+	mi := &file_provisionr_v1_services_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6876,7 @@ func (x *ListVpnPeersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersRequest.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{92}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListVpnPeersRequest) GetVpn() string {
@@ -6701,7 +6940,7 @@ type ListVpnPeersResponse struct {
 
 func (x *ListVpnPeersResponse) Reset() {
 	*x = ListVpnPeersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6713,7 +6952,7 @@ func (x *ListVpnPeersResponse) String() string {
 func (*ListVpnPeersResponse) ProtoMessage() {}
 
 func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[93]
+	mi := &file_provisionr_v1_services_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6726,7 +6965,7 @@ func (x *ListVpnPeersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVpnPeersResponse.ProtoReflect.Descriptor instead.
 func (*ListVpnPeersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{93}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListVpnPeersResponse) GetPeers() []*VpnPeer {
@@ -6759,7 +6998,7 @@ type GetVpnPeerConfigRequest struct {
 
 func (x *GetVpnPeerConfigRequest) Reset() {
 	*x = GetVpnPeerConfigRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6771,7 +7010,7 @@ func (x *GetVpnPeerConfigRequest) String() string {
 func (*GetVpnPeerConfigRequest) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[94]
+	mi := &file_provisionr_v1_services_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6784,7 +7023,7 @@ func (x *GetVpnPeerConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{94}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetVpnPeerConfigRequest) GetName() string {
@@ -6804,7 +7043,7 @@ type GetVpnPeerConfigResponse struct {
 
 func (x *GetVpnPeerConfigResponse) Reset() {
 	*x = GetVpnPeerConfigResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6816,7 +7055,7 @@ func (x *GetVpnPeerConfigResponse) String() string {
 func (*GetVpnPeerConfigResponse) ProtoMessage() {}
 
 func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[95]
+	mi := &file_provisionr_v1_services_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6829,7 +7068,7 @@ func (x *GetVpnPeerConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVpnPeerConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetVpnPeerConfigResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{95}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetVpnPeerConfigResponse) GetConfig() string {
@@ -6856,7 +7095,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6868,7 +7107,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[96]
+	mi := &file_provisionr_v1_services_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6881,7 +7120,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{96}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListSecretsRequest) GetConsistency() Consistency {
@@ -6931,7 +7170,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6943,7 +7182,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[97]
+	mi := &file_provisionr_v1_services_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6956,7 +7195,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{97}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListSecretsResponse) GetSecrets() []*SecretInfo {
@@ -7001,7 +7240,7 @@ type SecretInfo struct {
 
 func (x *SecretInfo) Reset() {
 	*x = SecretInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7252,7 @@ func (x *SecretInfo) String() string {
 func (*SecretInfo) ProtoMessage() {}
 
 func (x *SecretInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[98]
+	mi := &file_provisionr_v1_services_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7265,7 @@ func (x *SecretInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretInfo.ProtoReflect.Descriptor instead.
 func (*SecretInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{98}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SecretInfo) GetMetadata() *Metadata {
@@ -7094,7 +7333,7 @@ type EarlierSecretUse struct {
 
 func (x *EarlierSecretUse) Reset() {
 	*x = EarlierSecretUse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7345,7 @@ func (x *EarlierSecretUse) String() string {
 func (*EarlierSecretUse) ProtoMessage() {}
 
 func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[99]
+	mi := &file_provisionr_v1_services_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7358,7 @@ func (x *EarlierSecretUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierSecretUse.ProtoReflect.Descriptor instead.
 func (*EarlierSecretUse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{99}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *EarlierSecretUse) GetPool() string {
@@ -7161,7 +7400,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7173,7 +7412,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[100]
+	mi := &file_provisionr_v1_services_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7186,7 +7425,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{100}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PutSecretRequest) GetName() string {
@@ -7220,7 +7459,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7232,7 +7471,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[101]
+	mi := &file_provisionr_v1_services_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7245,7 +7484,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{101}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeleteSecretRequest) GetName() string {
@@ -7281,7 +7520,7 @@ type ListWorkflowsRequest struct {
 
 func (x *ListWorkflowsRequest) Reset() {
 	*x = ListWorkflowsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7293,7 +7532,7 @@ func (x *ListWorkflowsRequest) String() string {
 func (*ListWorkflowsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[102]
+	mi := &file_provisionr_v1_services_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7306,7 +7545,7 @@ func (x *ListWorkflowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{102}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListWorkflowsRequest) GetConsistency() Consistency {
@@ -7363,7 +7602,7 @@ type ListWorkflowsResponse struct {
 
 func (x *ListWorkflowsResponse) Reset() {
 	*x = ListWorkflowsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7375,7 +7614,7 @@ func (x *ListWorkflowsResponse) String() string {
 func (*ListWorkflowsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[103]
+	mi := &file_provisionr_v1_services_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7388,7 +7627,7 @@ func (x *ListWorkflowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{103}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListWorkflowsResponse) GetWorkflows() []*WorkflowInfo {
@@ -7427,7 +7666,7 @@ type WorkflowInfo struct {
 
 func (x *WorkflowInfo) Reset() {
 	*x = WorkflowInfo{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7439,7 +7678,7 @@ func (x *WorkflowInfo) String() string {
 func (*WorkflowInfo) ProtoMessage() {}
 
 func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[104]
+	mi := &file_provisionr_v1_services_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7452,7 +7691,7 @@ func (x *WorkflowInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowInfo.ProtoReflect.Descriptor instead.
 func (*WorkflowInfo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{104}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *WorkflowInfo) GetWorkflow() *Workflow {
@@ -7495,7 +7734,7 @@ type DeleteWorkflowRequest struct {
 
 func (x *DeleteWorkflowRequest) Reset() {
 	*x = DeleteWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7746,7 @@ func (x *DeleteWorkflowRequest) String() string {
 func (*DeleteWorkflowRequest) ProtoMessage() {}
 
 func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[105]
+	mi := &file_provisionr_v1_services_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7759,7 @@ func (x *DeleteWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*DeleteWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{105}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeleteWorkflowRequest) GetName() string {
@@ -7559,7 +7798,7 @@ type SteerWorkflowRequest struct {
 
 func (x *SteerWorkflowRequest) Reset() {
 	*x = SteerWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7571,7 +7810,7 @@ func (x *SteerWorkflowRequest) String() string {
 func (*SteerWorkflowRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[106]
+	mi := &file_provisionr_v1_services_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7584,7 +7823,7 @@ func (x *SteerWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{106}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SteerWorkflowRequest) GetName() string {
@@ -7636,7 +7875,7 @@ type RunWorkflowRequest struct {
 
 func (x *RunWorkflowRequest) Reset() {
 	*x = RunWorkflowRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7648,7 +7887,7 @@ func (x *RunWorkflowRequest) String() string {
 func (*RunWorkflowRequest) ProtoMessage() {}
 
 func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[107]
+	mi := &file_provisionr_v1_services_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7661,7 +7900,7 @@ func (x *RunWorkflowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowRequest.ProtoReflect.Descriptor instead.
 func (*RunWorkflowRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{107}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RunWorkflowRequest) GetName() string {
@@ -7707,7 +7946,7 @@ type RunWorkflowResponse struct {
 
 func (x *RunWorkflowResponse) Reset() {
 	*x = RunWorkflowResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7719,7 +7958,7 @@ func (x *RunWorkflowResponse) String() string {
 func (*RunWorkflowResponse) ProtoMessage() {}
 
 func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[108]
+	mi := &file_provisionr_v1_services_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7732,7 +7971,7 @@ func (x *RunWorkflowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunWorkflowResponse.ProtoReflect.Descriptor instead.
 func (*RunWorkflowResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{108}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RunWorkflowResponse) GetRun() *WorkflowRun {
@@ -7786,7 +8025,7 @@ type ListWorkflowRunsRequest struct {
 
 func (x *ListWorkflowRunsRequest) Reset() {
 	*x = ListWorkflowRunsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7798,7 +8037,7 @@ func (x *ListWorkflowRunsRequest) String() string {
 func (*ListWorkflowRunsRequest) ProtoMessage() {}
 
 func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[109]
+	mi := &file_provisionr_v1_services_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7811,7 +8050,7 @@ func (x *ListWorkflowRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{109}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListWorkflowRunsRequest) GetWorkflow() string {
@@ -7882,7 +8121,7 @@ type ListWorkflowRunsResponse struct {
 
 func (x *ListWorkflowRunsResponse) Reset() {
 	*x = ListWorkflowRunsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7894,7 +8133,7 @@ func (x *ListWorkflowRunsResponse) String() string {
 func (*ListWorkflowRunsResponse) ProtoMessage() {}
 
 func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[110]
+	mi := &file_provisionr_v1_services_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +8146,7 @@ func (x *ListWorkflowRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkflowRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkflowRunsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{110}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListWorkflowRunsResponse) GetRuns() []*WorkflowRun {
@@ -7947,7 +8186,7 @@ type GetWorkflowRunRequest struct {
 
 func (x *GetWorkflowRunRequest) Reset() {
 	*x = GetWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7959,7 +8198,7 @@ func (x *GetWorkflowRunRequest) String() string {
 func (*GetWorkflowRunRequest) ProtoMessage() {}
 
 func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[111]
+	mi := &file_provisionr_v1_services_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7972,7 +8211,7 @@ func (x *GetWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{111}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *GetWorkflowRunRequest) GetName() string {
@@ -8030,7 +8269,7 @@ type GetWorkflowOutputRequest struct {
 
 func (x *GetWorkflowOutputRequest) Reset() {
 	*x = GetWorkflowOutputRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8042,7 +8281,7 @@ func (x *GetWorkflowOutputRequest) String() string {
 func (*GetWorkflowOutputRequest) ProtoMessage() {}
 
 func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[112]
+	mi := &file_provisionr_v1_services_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8055,7 +8294,7 @@ func (x *GetWorkflowOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowOutputRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowOutputRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{112}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *GetWorkflowOutputRequest) GetName() string {
@@ -8125,7 +8364,7 @@ type WorkflowOutput struct {
 
 func (x *WorkflowOutput) Reset() {
 	*x = WorkflowOutput{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8137,7 +8376,7 @@ func (x *WorkflowOutput) String() string {
 func (*WorkflowOutput) ProtoMessage() {}
 
 func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[113]
+	mi := &file_provisionr_v1_services_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8150,7 +8389,7 @@ func (x *WorkflowOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowOutput.ProtoReflect.Descriptor instead.
 func (*WorkflowOutput) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{113}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *WorkflowOutput) GetStep() string {
@@ -8232,7 +8471,7 @@ type GetWorkflowFilesRequest struct {
 
 func (x *GetWorkflowFilesRequest) Reset() {
 	*x = GetWorkflowFilesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8244,7 +8483,7 @@ func (x *GetWorkflowFilesRequest) String() string {
 func (*GetWorkflowFilesRequest) ProtoMessage() {}
 
 func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[114]
+	mi := &file_provisionr_v1_services_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8257,7 +8496,7 @@ func (x *GetWorkflowFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkflowFilesRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkflowFilesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{114}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *GetWorkflowFilesRequest) GetName() string {
@@ -8278,7 +8517,7 @@ type WorkflowFile struct {
 
 func (x *WorkflowFile) Reset() {
 	*x = WorkflowFile{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8290,7 +8529,7 @@ func (x *WorkflowFile) String() string {
 func (*WorkflowFile) ProtoMessage() {}
 
 func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[115]
+	mi := &file_provisionr_v1_services_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8303,7 +8542,7 @@ func (x *WorkflowFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowFile.ProtoReflect.Descriptor instead.
 func (*WorkflowFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{115}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *WorkflowFile) GetStep() string {
@@ -8341,7 +8580,7 @@ type AnswerApprovalRequest struct {
 
 func (x *AnswerApprovalRequest) Reset() {
 	*x = AnswerApprovalRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8353,7 +8592,7 @@ func (x *AnswerApprovalRequest) String() string {
 func (*AnswerApprovalRequest) ProtoMessage() {}
 
 func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[116]
+	mi := &file_provisionr_v1_services_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8366,7 +8605,7 @@ func (x *AnswerApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerApprovalRequest.ProtoReflect.Descriptor instead.
 func (*AnswerApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{116}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *AnswerApprovalRequest) GetName() string {
@@ -8417,7 +8656,7 @@ type SteerWorkflowRunRequest struct {
 
 func (x *SteerWorkflowRunRequest) Reset() {
 	*x = SteerWorkflowRunRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +8668,7 @@ func (x *SteerWorkflowRunRequest) String() string {
 func (*SteerWorkflowRunRequest) ProtoMessage() {}
 
 func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[117]
+	mi := &file_provisionr_v1_services_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8681,7 @@ func (x *SteerWorkflowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflowRunRequest.ProtoReflect.Descriptor instead.
 func (*SteerWorkflowRunRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{117}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SteerWorkflowRunRequest) GetName() string {
@@ -8496,7 +8735,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +8747,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[118]
+	mi := &file_provisionr_v1_services_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +8760,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{118}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ListEventsRequest) GetPool() string {
@@ -8592,7 +8831,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8604,7 +8843,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[119]
+	mi := &file_provisionr_v1_services_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8617,7 +8856,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{119}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListEventsResponse) GetEvents() []*Event {
@@ -8661,7 +8900,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8673,7 +8912,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[120]
+	mi := &file_provisionr_v1_services_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8686,7 +8925,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{120}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WatchRequest) GetKinds() []string {
@@ -8746,7 +8985,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8758,7 +8997,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[121]
+	mi := &file_provisionr_v1_services_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8771,7 +9010,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{121}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WatchResponse) GetDelta() isWatchResponse_Delta {
@@ -8861,7 +9100,7 @@ type Removed struct {
 
 func (x *Removed) Reset() {
 	*x = Removed{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +9112,7 @@ func (x *Removed) String() string {
 func (*Removed) ProtoMessage() {}
 
 func (x *Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[122]
+	mi := &file_provisionr_v1_services_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +9125,7 @@ func (x *Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removed.ProtoReflect.Descriptor instead.
 func (*Removed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{122}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Removed) GetKind() string {
@@ -8922,7 +9161,7 @@ type CaptureProfileRequest struct {
 
 func (x *CaptureProfileRequest) Reset() {
 	*x = CaptureProfileRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8934,7 +9173,7 @@ func (x *CaptureProfileRequest) String() string {
 func (*CaptureProfileRequest) ProtoMessage() {}
 
 func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[123]
+	mi := &file_provisionr_v1_services_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8947,7 +9186,7 @@ func (x *CaptureProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureProfileRequest.ProtoReflect.Descriptor instead.
 func (*CaptureProfileRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{123}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CaptureProfileRequest) GetKind() string {
@@ -8973,7 +9212,7 @@ type ProfileChunk struct {
 
 func (x *ProfileChunk) Reset() {
 	*x = ProfileChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8985,7 +9224,7 @@ func (x *ProfileChunk) String() string {
 func (*ProfileChunk) ProtoMessage() {}
 
 func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[124]
+	mi := &file_provisionr_v1_services_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8998,7 +9237,7 @@ func (x *ProfileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileChunk.ProtoReflect.Descriptor instead.
 func (*ProfileChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{124}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ProfileChunk) GetData() []byte {
@@ -9018,7 +9257,7 @@ type ExportAuditTrailRequest struct {
 
 func (x *ExportAuditTrailRequest) Reset() {
 	*x = ExportAuditTrailRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9030,7 +9269,7 @@ func (x *ExportAuditTrailRequest) String() string {
 func (*ExportAuditTrailRequest) ProtoMessage() {}
 
 func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[125]
+	mi := &file_provisionr_v1_services_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9043,7 +9282,7 @@ func (x *ExportAuditTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAuditTrailRequest.ProtoReflect.Descriptor instead.
 func (*ExportAuditTrailRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{125}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExportAuditTrailRequest) GetSince() *timestamppb.Timestamp {
@@ -9062,7 +9301,7 @@ type AuditChunk struct {
 
 func (x *AuditChunk) Reset() {
 	*x = AuditChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9074,7 +9313,7 @@ func (x *AuditChunk) String() string {
 func (*AuditChunk) ProtoMessage() {}
 
 func (x *AuditChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[126]
+	mi := &file_provisionr_v1_services_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9087,7 +9326,7 @@ func (x *AuditChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditChunk.ProtoReflect.Descriptor instead.
 func (*AuditChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{126}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *AuditChunk) GetData() []byte {
@@ -9105,7 +9344,7 @@ type SendTestNoticeRequest struct {
 
 func (x *SendTestNoticeRequest) Reset() {
 	*x = SendTestNoticeRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9117,7 +9356,7 @@ func (x *SendTestNoticeRequest) String() string {
 func (*SendTestNoticeRequest) ProtoMessage() {}
 
 func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[127]
+	mi := &file_provisionr_v1_services_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9130,7 +9369,7 @@ func (x *SendTestNoticeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeRequest.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{127}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
 }
 
 type SendTestNoticeResponse struct {
@@ -9144,7 +9383,7 @@ type SendTestNoticeResponse struct {
 
 func (x *SendTestNoticeResponse) Reset() {
 	*x = SendTestNoticeResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9156,7 +9395,7 @@ func (x *SendTestNoticeResponse) String() string {
 func (*SendTestNoticeResponse) ProtoMessage() {}
 
 func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[128]
+	mi := &file_provisionr_v1_services_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9169,7 +9408,7 @@ func (x *SendTestNoticeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendTestNoticeResponse.ProtoReflect.Descriptor instead.
 func (*SendTestNoticeResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{128}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SendTestNoticeResponse) GetServer() string {
@@ -9203,7 +9442,7 @@ type NoticeDelivery struct {
 
 func (x *NoticeDelivery) Reset() {
 	*x = NoticeDelivery{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9215,7 +9454,7 @@ func (x *NoticeDelivery) String() string {
 func (*NoticeDelivery) ProtoMessage() {}
 
 func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[129]
+	mi := &file_provisionr_v1_services_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,7 +9467,7 @@ func (x *NoticeDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeDelivery.ProtoReflect.Descriptor instead.
 func (*NoticeDelivery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{129}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *NoticeDelivery) GetTarget() string {
@@ -9269,7 +9508,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9281,7 +9520,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[130]
+	mi := &file_provisionr_v1_services_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9294,7 +9533,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{130}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -9314,7 +9553,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9326,7 +9565,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[131]
+	mi := &file_provisionr_v1_services_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9339,7 +9578,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{131}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -9371,7 +9610,7 @@ type ListAuditRecordsRequest struct {
 
 func (x *ListAuditRecordsRequest) Reset() {
 	*x = ListAuditRecordsRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9383,7 +9622,7 @@ func (x *ListAuditRecordsRequest) String() string {
 func (*ListAuditRecordsRequest) ProtoMessage() {}
 
 func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[132]
+	mi := &file_provisionr_v1_services_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9396,7 +9635,7 @@ func (x *ListAuditRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{132}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ListAuditRecordsRequest) GetSince() *timestamppb.Timestamp {
@@ -9457,7 +9696,7 @@ type ListAuditRecordsResponse struct {
 
 func (x *ListAuditRecordsResponse) Reset() {
 	*x = ListAuditRecordsResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9469,7 +9708,7 @@ func (x *ListAuditRecordsResponse) String() string {
 func (*ListAuditRecordsResponse) ProtoMessage() {}
 
 func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[133]
+	mi := &file_provisionr_v1_services_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9482,7 +9721,7 @@ func (x *ListAuditRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{133}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *ListAuditRecordsResponse) GetRecords() []*AuditRecord {
@@ -9501,7 +9740,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9513,7 +9752,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[134]
+	mi := &file_provisionr_v1_services_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9526,7 +9765,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{134}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *GetClusterRequest) GetConsistency() Consistency {
@@ -9554,7 +9793,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9566,7 +9805,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[135]
+	mi := &file_provisionr_v1_services_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9579,7 +9818,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{135}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *GetClusterResponse) GetCluster() *Cluster {
@@ -9654,7 +9893,7 @@ type AuthorityStatus struct {
 
 func (x *AuthorityStatus) Reset() {
 	*x = AuthorityStatus{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9666,7 +9905,7 @@ func (x *AuthorityStatus) String() string {
 func (*AuthorityStatus) ProtoMessage() {}
 
 func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[136]
+	mi := &file_provisionr_v1_services_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9679,7 +9918,7 @@ func (x *AuthorityStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityStatus.ProtoReflect.Descriptor instead.
 func (*AuthorityStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{136}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *AuthorityStatus) GetId() string {
@@ -9741,7 +9980,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9753,7 +9992,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[137]
+	mi := &file_provisionr_v1_services_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9766,7 +10005,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{137}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -9786,7 +10025,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9798,7 +10037,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[138]
+	mi := &file_provisionr_v1_services_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9811,7 +10050,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{138}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -9833,7 +10072,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9845,7 +10084,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[139]
+	mi := &file_provisionr_v1_services_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9858,7 +10097,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{139}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RotateAuthorityRequest) GetPurpose() string {
@@ -9885,7 +10124,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9897,7 +10136,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[140]
+	mi := &file_provisionr_v1_services_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9910,7 +10149,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{140}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RotateAuthorityResponse) GetUntil() *timestamppb.Timestamp {
@@ -9928,7 +10167,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9940,7 +10179,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[141]
+	mi := &file_provisionr_v1_services_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9953,7 +10192,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{141}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
 }
 
 type ListMembersResponse struct {
@@ -9965,7 +10204,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9977,7 +10216,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[142]
+	mi := &file_provisionr_v1_services_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9990,7 +10229,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{142}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberStatus {
@@ -10008,7 +10247,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10020,7 +10259,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[143]
+	mi := &file_provisionr_v1_services_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10033,7 +10272,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{143}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
 }
 
 type CreateJoinTokenResponse struct {
@@ -10046,7 +10285,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10058,7 +10297,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[144]
+	mi := &file_provisionr_v1_services_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10071,7 +10310,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{144}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -10100,7 +10339,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10112,7 +10351,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[145]
+	mi := &file_provisionr_v1_services_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10125,7 +10364,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{145}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -10150,7 +10389,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10162,7 +10401,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[146]
+	mi := &file_provisionr_v1_services_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10175,7 +10414,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{146}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
 }
 
 type SnapshotChunk struct {
@@ -10187,7 +10426,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10199,7 +10438,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[147]
+	mi := &file_provisionr_v1_services_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10212,7 +10451,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{147}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -10230,7 +10469,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10242,7 +10481,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[148]
+	mi := &file_provisionr_v1_services_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10255,7 +10494,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{148}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
 }
 
 type GetSessionResponse struct {
@@ -10275,7 +10514,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10287,7 +10526,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[149]
+	mi := &file_provisionr_v1_services_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10300,7 +10539,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{149}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -10346,7 +10585,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10358,7 +10597,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[150]
+	mi := &file_provisionr_v1_services_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10371,7 +10610,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{150}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
 }
 
 type CreateSignInLinkRequest struct {
@@ -10384,7 +10623,7 @@ type CreateSignInLinkRequest struct {
 
 func (x *CreateSignInLinkRequest) Reset() {
 	*x = CreateSignInLinkRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10396,7 +10635,7 @@ func (x *CreateSignInLinkRequest) String() string {
 func (*CreateSignInLinkRequest) ProtoMessage() {}
 
 func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[151]
+	mi := &file_provisionr_v1_services_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10409,7 +10648,7 @@ func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{151}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *CreateSignInLinkRequest) GetPage() string {
@@ -10433,7 +10672,7 @@ type CreateSignInLinkResponse struct {
 
 func (x *CreateSignInLinkResponse) Reset() {
 	*x = CreateSignInLinkResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10445,7 +10684,7 @@ func (x *CreateSignInLinkResponse) String() string {
 func (*CreateSignInLinkResponse) ProtoMessage() {}
 
 func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[152]
+	mi := &file_provisionr_v1_services_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10458,7 +10697,7 @@ func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{152}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *CreateSignInLinkResponse) GetPath() string {
@@ -10493,7 +10732,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10505,7 +10744,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[153]
+	mi := &file_provisionr_v1_services_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10518,7 +10757,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{153}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -10547,7 +10786,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10559,7 +10798,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[154]
+	mi := &file_provisionr_v1_services_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10572,7 +10811,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{154}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -10601,7 +10840,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10613,7 +10852,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[155]
+	mi := &file_provisionr_v1_services_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10626,7 +10865,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{155}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -10658,7 +10897,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10670,7 +10909,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[156]
+	mi := &file_provisionr_v1_services_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10683,7 +10922,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{156}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -10697,7 +10936,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10709,7 +10948,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[157]
+	mi := &file_provisionr_v1_services_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10722,7 +10961,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{157}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -10757,7 +10996,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10769,7 +11008,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[158]
+	mi := &file_provisionr_v1_services_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10782,7 +11021,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{158}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -10831,7 +11070,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10843,7 +11082,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[159]
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10856,7 +11095,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{159}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -10885,7 +11124,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10897,7 +11136,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[160]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10910,7 +11149,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{160}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -10947,7 +11186,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10959,7 +11198,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[161]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10972,7 +11211,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{161}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -11006,7 +11245,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11018,7 +11257,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[162]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11031,7 +11270,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{162}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -11057,7 +11296,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11069,7 +11308,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11082,7 +11321,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -11124,7 +11363,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11136,7 +11375,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11149,7 +11388,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -11184,7 +11423,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11196,7 +11435,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11209,7 +11448,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -11257,7 +11496,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11269,7 +11508,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11282,7 +11521,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -11310,7 +11549,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11322,7 +11561,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11335,7 +11574,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -11363,13 +11602,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x80\x01\n" +
 	"\x14PlanMachinesResponse\x126\n" +
 	"\bmachines\x18\x01 \x03(\v2\x1a.provisionr.v1.MachinePlanR\bmachines\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xa2\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xba\x01\n" +
 	"\vMachinePlan\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x129\n" +
 	"\tresources\x18\x03 \x03(\v2\x1b.provisionr.v1.ResourcePlanR\tresources\x12\x18\n" +
 	"\achecked\x18\x04 \x01(\rR\achecked\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"t\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
+	"\x06losses\x18\x06 \x03(\tR\x06losses\"t\n" +
 	"\fResourcePlan\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
 	"\x04diff\x18\x02 \x01(\tR\x04diff\x12\x14\n" +
@@ -11659,16 +11899,32 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x06losses\x18\x01 \x03(\tR\x06losses\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\rR\x04size\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x120\n" +
-	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"n\n" +
+	"\aversion\x18\x04 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\x84\x01\n" +
 	"\x13AdoptMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\aaddress\x18\x02 \x01(\tB\n" +
 	"\xbaH\a\xd8\x01\x01r\x02p\x01R\aaddress\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"b\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05audit\x18\x04 \x01(\bR\x05audit\"x\n" +
 	"\x14AdoptMachineResponse\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x120\n" +
-	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\"\xe5\x02\n" +
+	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\x12\x14\n" +
+	"\x05audit\x18\x03 \x01(\bR\x05audit\"\x7f\n" +
+	"\x15EnforceMachineRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x129\n" +
+	"\x0faccepted_losses\x18\x03 \x03(\tB\x10\xbaH\r\x92\x01\n" +
+	"\x10\x80\x02\"\x05r\x03(\x80\bR\x0eacceptedLosses\"0\n" +
+	"\x16EnforceMachineResponse\x12\x16\n" +
+	"\x06losses\x18\x01 \x03(\tR\x06losses\"H\n" +
+	"\x13LeaveMachineRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"^\n" +
+	"\x14LeaveMachineResponse\x12\x14\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\x120\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xe5\x02\n" +
 	"\x13ListMachinesRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12<\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\x12\x14\n" +
@@ -12268,7 +12524,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"AdoptImage\x12 .provisionr.v1.AdoptImageRequest\x1a#.provisionr.v1.SteerRolloutResponse\"-\xa8\xed\x18\x02\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/rollouts/{pool}:adoptImage\x12\x89\x01\n" +
 	"\rListRevisions\x12#.provisionr.v1.ListRevisionsRequest\x1a$.provisionr.v1.ListRevisionsResponse\"-\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1f\x12\x1d/v1/rollouts/{pool}/revisions\x12\x84\x01\n" +
-	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\xfb\x10\n" +
+	"\rDiffRevisions\x12#.provisionr.v1.DiffRevisionsRequest\x1a$.provisionr.v1.DiffRevisionsResponse\"(\xa8\xed\x18\x01\xe0\xf1\x18\x03\x82\xd3\xe4\x93\x02\x1a\x12\x18/v1/rollouts/{pool}/diff2\x8b\x13\n" +
 	"\x0eMachineService\x12u\n" +
 	"\fListMachines\x12\".provisionr.v1.ListMachinesRequest\x1a#.provisionr.v1.ListMachinesResponse\"\x1c\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x0e\x12\f/v1/machines\x12k\n" +
 	"\n" +
@@ -12279,7 +12535,9 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"GetUpdates\x12 .provisionr.v1.GetUpdatesRequest\x1a!.provisionr.v1.GetUpdatesResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/updates\x12w\n" +
 	"\rDeleteMachine\x12#.provisionr.v1.DeleteMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"#\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x15*\x13/v1/machines/{name}\x12g\n" +
 	"\x04Exec\x12\x1a.provisionr.v1.ExecRequest\x1a\x1b.provisionr.v1.ExecResponse\"$\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/machines:exec0\x01\x12\x81\x01\n" +
-	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x8b\x01\n" +
+	"\fAdoptMachine\x12\".provisionr.v1.AdoptMachineRequest\x1a#.provisionr.v1.AdoptMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:adopt\x12\x89\x01\n" +
+	"\x0eEnforceMachine\x12$.provisionr.v1.EnforceMachineRequest\x1a%.provisionr.v1.EnforceMachineResponse\"*\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/machines/{name}:enforce\x12\x81\x01\n" +
+	"\fLeaveMachine\x12\".provisionr.v1.LeaveMachineRequest\x1a#.provisionr.v1.LeaveMachineResponse\"(\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/machines/{name}:leave\x12\x8b\x01\n" +
 	"\rUpgradeAgents\x12#.provisionr.v1.UpgradeAgentsRequest\x1a$.provisionr.v1.UpgradeAgentsResponse\"-\xa8\xed\x18\x02\xe0\xf1\x18\x06\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines:upgradeAgents0\x01\x12\x81\x01\n" +
 	"\rRebootMachine\x12#.provisionr.v1.RebootMachineRequest\x1a\x1c.provisionr.v1.WriteResponse\"-\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/machines/{name}:reboot\x12\x8b\x01\n" +
 	"\x0eReplaceMachine\x12$.provisionr.v1.ReplaceMachineRequest\x1a#.provisionr.v1.SteerRolloutResponse\".\xa8\xed\x18\x02\xe0\xf1\x18\x05\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/machines/{name}:replace\x12u\n" +
@@ -12387,7 +12645,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 171)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 175)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(OutcomeState)(0),                  // 0: provisionr.v1.OutcomeState
 	(*PlanMachinesRequest)(nil),        // 1: provisionr.v1.PlanMachinesRequest
@@ -12443,543 +12701,552 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*RemoveMachineResponse)(nil),      // 51: provisionr.v1.RemoveMachineResponse
 	(*AdoptMachineRequest)(nil),        // 52: provisionr.v1.AdoptMachineRequest
 	(*AdoptMachineResponse)(nil),       // 53: provisionr.v1.AdoptMachineResponse
-	(*ListMachinesRequest)(nil),        // 54: provisionr.v1.ListMachinesRequest
-	(*ListMachinesResponse)(nil),       // 55: provisionr.v1.ListMachinesResponse
-	(*GetMachineRequest)(nil),          // 56: provisionr.v1.GetMachineRequest
-	(*MachineUsage)(nil),               // 57: provisionr.v1.MachineUsage
-	(*ServiceState)(nil),               // 58: provisionr.v1.ServiceState
-	(*ListResourcesResponse)(nil),      // 59: provisionr.v1.ListResourcesResponse
-	(*ResourceStatus)(nil),             // 60: provisionr.v1.ResourceStatus
-	(*DeleteMachineRequest)(nil),       // 61: provisionr.v1.DeleteMachineRequest
-	(*ExecRequest)(nil),                // 62: provisionr.v1.ExecRequest
-	(*ExecResponse)(nil),               // 63: provisionr.v1.ExecResponse
-	(*MachineExplanation)(nil),         // 64: provisionr.v1.MachineExplanation
-	(*ExplanationStep)(nil),            // 65: provisionr.v1.ExplanationStep
-	(*GetUserDataResponse)(nil),        // 66: provisionr.v1.GetUserDataResponse
-	(*GetConsoleRequest)(nil),          // 67: provisionr.v1.GetConsoleRequest
-	(*GetConsoleResponse)(nil),         // 68: provisionr.v1.GetConsoleResponse
-	(*ListZoneKeysRequest)(nil),        // 69: provisionr.v1.ListZoneKeysRequest
-	(*ListZoneKeysResponse)(nil),       // 70: provisionr.v1.ListZoneKeysResponse
-	(*ZoneKeyInfo)(nil),                // 71: provisionr.v1.ZoneKeyInfo
-	(*RollZoneKeyRequest)(nil),         // 72: provisionr.v1.RollZoneKeyRequest
-	(*ActivateZoneKeyRequest)(nil),     // 73: provisionr.v1.ActivateZoneKeyRequest
-	(*AuditProviderRequest)(nil),       // 74: provisionr.v1.AuditProviderRequest
-	(*AuditProviderResponse)(nil),      // 75: provisionr.v1.AuditProviderResponse
-	(*CheckProviderRequest)(nil),       // 76: provisionr.v1.CheckProviderRequest
-	(*CheckProviderResponse)(nil),      // 77: provisionr.v1.CheckProviderResponse
-	(*LoseProviderRequest)(nil),        // 78: provisionr.v1.LoseProviderRequest
-	(*LoseProviderResponse)(nil),       // 79: provisionr.v1.LoseProviderResponse
-	(*AuditEntry)(nil),                 // 80: provisionr.v1.AuditEntry
-	(*ListInfraRequest)(nil),           // 81: provisionr.v1.ListInfraRequest
-	(*ListZonesResponse)(nil),          // 82: provisionr.v1.ListZonesResponse
-	(*ListNetworksResponse)(nil),       // 83: provisionr.v1.ListNetworksResponse
-	(*ListProvidersResponse)(nil),      // 84: provisionr.v1.ListProvidersResponse
-	(*DeleteInfraRequest)(nil),         // 85: provisionr.v1.DeleteInfraRequest
-	(*GetObjectRequest)(nil),           // 86: provisionr.v1.GetObjectRequest
-	(*PutRecordRequest)(nil),           // 87: provisionr.v1.PutRecordRequest
-	(*DeleteRecordRequest)(nil),        // 88: provisionr.v1.DeleteRecordRequest
-	(*ListRecordsRequest)(nil),         // 89: provisionr.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),        // 90: provisionr.v1.ListRecordsResponse
-	(*Record)(nil),                     // 91: provisionr.v1.Record
-	(*ListVpnsResponse)(nil),           // 92: provisionr.v1.ListVpnsResponse
-	(*ListVpnPeersRequest)(nil),        // 93: provisionr.v1.ListVpnPeersRequest
-	(*ListVpnPeersResponse)(nil),       // 94: provisionr.v1.ListVpnPeersResponse
-	(*GetVpnPeerConfigRequest)(nil),    // 95: provisionr.v1.GetVpnPeerConfigRequest
-	(*GetVpnPeerConfigResponse)(nil),   // 96: provisionr.v1.GetVpnPeerConfigResponse
-	(*ListSecretsRequest)(nil),         // 97: provisionr.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),        // 98: provisionr.v1.ListSecretsResponse
-	(*SecretInfo)(nil),                 // 99: provisionr.v1.SecretInfo
-	(*EarlierSecretUse)(nil),           // 100: provisionr.v1.EarlierSecretUse
-	(*PutSecretRequest)(nil),           // 101: provisionr.v1.PutSecretRequest
-	(*DeleteSecretRequest)(nil),        // 102: provisionr.v1.DeleteSecretRequest
-	(*ListWorkflowsRequest)(nil),       // 103: provisionr.v1.ListWorkflowsRequest
-	(*ListWorkflowsResponse)(nil),      // 104: provisionr.v1.ListWorkflowsResponse
-	(*WorkflowInfo)(nil),               // 105: provisionr.v1.WorkflowInfo
-	(*DeleteWorkflowRequest)(nil),      // 106: provisionr.v1.DeleteWorkflowRequest
-	(*SteerWorkflowRequest)(nil),       // 107: provisionr.v1.SteerWorkflowRequest
-	(*RunWorkflowRequest)(nil),         // 108: provisionr.v1.RunWorkflowRequest
-	(*RunWorkflowResponse)(nil),        // 109: provisionr.v1.RunWorkflowResponse
-	(*ListWorkflowRunsRequest)(nil),    // 110: provisionr.v1.ListWorkflowRunsRequest
-	(*ListWorkflowRunsResponse)(nil),   // 111: provisionr.v1.ListWorkflowRunsResponse
-	(*GetWorkflowRunRequest)(nil),      // 112: provisionr.v1.GetWorkflowRunRequest
-	(*GetWorkflowOutputRequest)(nil),   // 113: provisionr.v1.GetWorkflowOutputRequest
-	(*WorkflowOutput)(nil),             // 114: provisionr.v1.WorkflowOutput
-	(*GetWorkflowFilesRequest)(nil),    // 115: provisionr.v1.GetWorkflowFilesRequest
-	(*WorkflowFile)(nil),               // 116: provisionr.v1.WorkflowFile
-	(*AnswerApprovalRequest)(nil),      // 117: provisionr.v1.AnswerApprovalRequest
-	(*SteerWorkflowRunRequest)(nil),    // 118: provisionr.v1.SteerWorkflowRunRequest
-	(*ListEventsRequest)(nil),          // 119: provisionr.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),         // 120: provisionr.v1.ListEventsResponse
-	(*WatchRequest)(nil),               // 121: provisionr.v1.WatchRequest
-	(*WatchResponse)(nil),              // 122: provisionr.v1.WatchResponse
-	(*Removed)(nil),                    // 123: provisionr.v1.Removed
-	(*CaptureProfileRequest)(nil),      // 124: provisionr.v1.CaptureProfileRequest
-	(*ProfileChunk)(nil),               // 125: provisionr.v1.ProfileChunk
-	(*ExportAuditTrailRequest)(nil),    // 126: provisionr.v1.ExportAuditTrailRequest
-	(*AuditChunk)(nil),                 // 127: provisionr.v1.AuditChunk
-	(*SendTestNoticeRequest)(nil),      // 128: provisionr.v1.SendTestNoticeRequest
-	(*SendTestNoticeResponse)(nil),     // 129: provisionr.v1.SendTestNoticeResponse
-	(*NoticeDelivery)(nil),             // 130: provisionr.v1.NoticeDelivery
-	(*SetLogLevelRequest)(nil),         // 131: provisionr.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 132: provisionr.v1.SetLogLevelResponse
-	(*ListAuditRecordsRequest)(nil),    // 133: provisionr.v1.ListAuditRecordsRequest
-	(*ListAuditRecordsResponse)(nil),   // 134: provisionr.v1.ListAuditRecordsResponse
-	(*GetClusterRequest)(nil),          // 135: provisionr.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 136: provisionr.v1.GetClusterResponse
-	(*AuthorityStatus)(nil),            // 137: provisionr.v1.AuthorityStatus
-	(*TransferLeadershipRequest)(nil),  // 138: provisionr.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 139: provisionr.v1.TransferLeadershipResponse
-	(*RotateAuthorityRequest)(nil),     // 140: provisionr.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 141: provisionr.v1.RotateAuthorityResponse
-	(*ListMembersRequest)(nil),         // 142: provisionr.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 143: provisionr.v1.ListMembersResponse
-	(*CreateJoinTokenRequest)(nil),     // 144: provisionr.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),    // 145: provisionr.v1.CreateJoinTokenResponse
-	(*RemoveMemberRequest)(nil),        // 146: provisionr.v1.RemoveMemberRequest
-	(*SaveSnapshotRequest)(nil),        // 147: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),              // 148: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),          // 149: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),         // 150: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),          // 151: provisionr.v1.EndSessionRequest
-	(*CreateSignInLinkRequest)(nil),    // 152: provisionr.v1.CreateSignInLinkRequest
-	(*CreateSignInLinkResponse)(nil),   // 153: provisionr.v1.CreateSignInLinkResponse
-	(*RevokeCertificateRequest)(nil),   // 154: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),          // 155: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),         // 156: provisionr.v1.SignSshKeyResponse
-	(*GetSshAuthoritiesRequest)(nil),   // 157: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),  // 158: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),           // 159: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 160: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),          // 161: provisionr.v1.DeleteUserRequest
-	(*IssueCertificateRequest)(nil),    // 162: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),   // 163: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),          // 164: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),         // 165: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),         // 166: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),         // 167: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),        // 168: provisionr.v1.CreateTokenResponse
-	nil,                                // 169: provisionr.v1.ApplyRequest.OriginsEntry
-	nil,                                // 170: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                // 171: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	(*Object)(nil),                     // 172: provisionr.v1.Object
-	(*durationpb.Duration)(nil),        // 173: google.protobuf.Duration
-	(*Version)(nil),                    // 174: provisionr.v1.Version
-	(*Change)(nil),                     // 175: provisionr.v1.Change
-	(*Machine)(nil),                    // 176: provisionr.v1.Machine
-	(Consistency)(0),                   // 177: provisionr.v1.Consistency
-	(*Pool)(nil),                       // 178: provisionr.v1.Pool
-	(*Proof)(nil),                      // 179: provisionr.v1.Proof
-	(*timestamppb.Timestamp)(nil),      // 180: google.protobuf.Timestamp
-	(*Caller)(nil),                     // 181: provisionr.v1.Caller
-	(*Undo)(nil),                       // 182: provisionr.v1.Undo
-	(*SlotFailure)(nil),                // 183: provisionr.v1.SlotFailure
-	(*Failure)(nil),                    // 184: provisionr.v1.Failure
-	(*FieldChange)(nil),                // 185: provisionr.v1.FieldChange
-	(*Snapshot)(nil),                   // 186: provisionr.v1.Snapshot
-	(*DiskUsage)(nil),                  // 187: provisionr.v1.DiskUsage
-	(*ProviderFinding)(nil),            // 188: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                       // 189: provisionr.v1.Wish
-	(*Choice)(nil),                     // 190: provisionr.v1.Choice
-	(Phase)(0),                         // 191: provisionr.v1.Phase
-	(*BakedImage)(nil),                 // 192: provisionr.v1.BakedImage
-	(*Zone)(nil),                       // 193: provisionr.v1.Zone
-	(*Network)(nil),                    // 194: provisionr.v1.Network
-	(*Provider)(nil),                   // 195: provisionr.v1.Provider
-	(*StaticRecord)(nil),               // 196: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                        // 197: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                    // 198: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                   // 199: provisionr.v1.Metadata
-	(*Workflow)(nil),                   // 200: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                // 201: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                   // 202: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),              // 203: provisionr.v1.CollectedFile
-	(*Event)(nil),                      // 204: provisionr.v1.Event
-	(*AuditRecord)(nil),                // 205: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                    // 206: provisionr.v1.Cluster
-	(*MemberStatus)(nil),               // 207: provisionr.v1.MemberStatus
-	(*Grant)(nil),                      // 208: provisionr.v1.Grant
-	(*User)(nil),                       // 209: provisionr.v1.User
-	(*Token)(nil),                      // 210: provisionr.v1.Token
-	(Role)(0),                          // 211: provisionr.v1.Role
-	(*Origin)(nil),                     // 212: provisionr.v1.Origin
-	(*GetUpdatesRequest)(nil),          // 213: provisionr.v1.GetUpdatesRequest
-	(*GetUpdatesResponse)(nil),         // 214: provisionr.v1.GetUpdatesResponse
+	(*EnforceMachineRequest)(nil),      // 54: provisionr.v1.EnforceMachineRequest
+	(*EnforceMachineResponse)(nil),     // 55: provisionr.v1.EnforceMachineResponse
+	(*LeaveMachineRequest)(nil),        // 56: provisionr.v1.LeaveMachineRequest
+	(*LeaveMachineResponse)(nil),       // 57: provisionr.v1.LeaveMachineResponse
+	(*ListMachinesRequest)(nil),        // 58: provisionr.v1.ListMachinesRequest
+	(*ListMachinesResponse)(nil),       // 59: provisionr.v1.ListMachinesResponse
+	(*GetMachineRequest)(nil),          // 60: provisionr.v1.GetMachineRequest
+	(*MachineUsage)(nil),               // 61: provisionr.v1.MachineUsage
+	(*ServiceState)(nil),               // 62: provisionr.v1.ServiceState
+	(*ListResourcesResponse)(nil),      // 63: provisionr.v1.ListResourcesResponse
+	(*ResourceStatus)(nil),             // 64: provisionr.v1.ResourceStatus
+	(*DeleteMachineRequest)(nil),       // 65: provisionr.v1.DeleteMachineRequest
+	(*ExecRequest)(nil),                // 66: provisionr.v1.ExecRequest
+	(*ExecResponse)(nil),               // 67: provisionr.v1.ExecResponse
+	(*MachineExplanation)(nil),         // 68: provisionr.v1.MachineExplanation
+	(*ExplanationStep)(nil),            // 69: provisionr.v1.ExplanationStep
+	(*GetUserDataResponse)(nil),        // 70: provisionr.v1.GetUserDataResponse
+	(*GetConsoleRequest)(nil),          // 71: provisionr.v1.GetConsoleRequest
+	(*GetConsoleResponse)(nil),         // 72: provisionr.v1.GetConsoleResponse
+	(*ListZoneKeysRequest)(nil),        // 73: provisionr.v1.ListZoneKeysRequest
+	(*ListZoneKeysResponse)(nil),       // 74: provisionr.v1.ListZoneKeysResponse
+	(*ZoneKeyInfo)(nil),                // 75: provisionr.v1.ZoneKeyInfo
+	(*RollZoneKeyRequest)(nil),         // 76: provisionr.v1.RollZoneKeyRequest
+	(*ActivateZoneKeyRequest)(nil),     // 77: provisionr.v1.ActivateZoneKeyRequest
+	(*AuditProviderRequest)(nil),       // 78: provisionr.v1.AuditProviderRequest
+	(*AuditProviderResponse)(nil),      // 79: provisionr.v1.AuditProviderResponse
+	(*CheckProviderRequest)(nil),       // 80: provisionr.v1.CheckProviderRequest
+	(*CheckProviderResponse)(nil),      // 81: provisionr.v1.CheckProviderResponse
+	(*LoseProviderRequest)(nil),        // 82: provisionr.v1.LoseProviderRequest
+	(*LoseProviderResponse)(nil),       // 83: provisionr.v1.LoseProviderResponse
+	(*AuditEntry)(nil),                 // 84: provisionr.v1.AuditEntry
+	(*ListInfraRequest)(nil),           // 85: provisionr.v1.ListInfraRequest
+	(*ListZonesResponse)(nil),          // 86: provisionr.v1.ListZonesResponse
+	(*ListNetworksResponse)(nil),       // 87: provisionr.v1.ListNetworksResponse
+	(*ListProvidersResponse)(nil),      // 88: provisionr.v1.ListProvidersResponse
+	(*DeleteInfraRequest)(nil),         // 89: provisionr.v1.DeleteInfraRequest
+	(*GetObjectRequest)(nil),           // 90: provisionr.v1.GetObjectRequest
+	(*PutRecordRequest)(nil),           // 91: provisionr.v1.PutRecordRequest
+	(*DeleteRecordRequest)(nil),        // 92: provisionr.v1.DeleteRecordRequest
+	(*ListRecordsRequest)(nil),         // 93: provisionr.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),        // 94: provisionr.v1.ListRecordsResponse
+	(*Record)(nil),                     // 95: provisionr.v1.Record
+	(*ListVpnsResponse)(nil),           // 96: provisionr.v1.ListVpnsResponse
+	(*ListVpnPeersRequest)(nil),        // 97: provisionr.v1.ListVpnPeersRequest
+	(*ListVpnPeersResponse)(nil),       // 98: provisionr.v1.ListVpnPeersResponse
+	(*GetVpnPeerConfigRequest)(nil),    // 99: provisionr.v1.GetVpnPeerConfigRequest
+	(*GetVpnPeerConfigResponse)(nil),   // 100: provisionr.v1.GetVpnPeerConfigResponse
+	(*ListSecretsRequest)(nil),         // 101: provisionr.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),        // 102: provisionr.v1.ListSecretsResponse
+	(*SecretInfo)(nil),                 // 103: provisionr.v1.SecretInfo
+	(*EarlierSecretUse)(nil),           // 104: provisionr.v1.EarlierSecretUse
+	(*PutSecretRequest)(nil),           // 105: provisionr.v1.PutSecretRequest
+	(*DeleteSecretRequest)(nil),        // 106: provisionr.v1.DeleteSecretRequest
+	(*ListWorkflowsRequest)(nil),       // 107: provisionr.v1.ListWorkflowsRequest
+	(*ListWorkflowsResponse)(nil),      // 108: provisionr.v1.ListWorkflowsResponse
+	(*WorkflowInfo)(nil),               // 109: provisionr.v1.WorkflowInfo
+	(*DeleteWorkflowRequest)(nil),      // 110: provisionr.v1.DeleteWorkflowRequest
+	(*SteerWorkflowRequest)(nil),       // 111: provisionr.v1.SteerWorkflowRequest
+	(*RunWorkflowRequest)(nil),         // 112: provisionr.v1.RunWorkflowRequest
+	(*RunWorkflowResponse)(nil),        // 113: provisionr.v1.RunWorkflowResponse
+	(*ListWorkflowRunsRequest)(nil),    // 114: provisionr.v1.ListWorkflowRunsRequest
+	(*ListWorkflowRunsResponse)(nil),   // 115: provisionr.v1.ListWorkflowRunsResponse
+	(*GetWorkflowRunRequest)(nil),      // 116: provisionr.v1.GetWorkflowRunRequest
+	(*GetWorkflowOutputRequest)(nil),   // 117: provisionr.v1.GetWorkflowOutputRequest
+	(*WorkflowOutput)(nil),             // 118: provisionr.v1.WorkflowOutput
+	(*GetWorkflowFilesRequest)(nil),    // 119: provisionr.v1.GetWorkflowFilesRequest
+	(*WorkflowFile)(nil),               // 120: provisionr.v1.WorkflowFile
+	(*AnswerApprovalRequest)(nil),      // 121: provisionr.v1.AnswerApprovalRequest
+	(*SteerWorkflowRunRequest)(nil),    // 122: provisionr.v1.SteerWorkflowRunRequest
+	(*ListEventsRequest)(nil),          // 123: provisionr.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),         // 124: provisionr.v1.ListEventsResponse
+	(*WatchRequest)(nil),               // 125: provisionr.v1.WatchRequest
+	(*WatchResponse)(nil),              // 126: provisionr.v1.WatchResponse
+	(*Removed)(nil),                    // 127: provisionr.v1.Removed
+	(*CaptureProfileRequest)(nil),      // 128: provisionr.v1.CaptureProfileRequest
+	(*ProfileChunk)(nil),               // 129: provisionr.v1.ProfileChunk
+	(*ExportAuditTrailRequest)(nil),    // 130: provisionr.v1.ExportAuditTrailRequest
+	(*AuditChunk)(nil),                 // 131: provisionr.v1.AuditChunk
+	(*SendTestNoticeRequest)(nil),      // 132: provisionr.v1.SendTestNoticeRequest
+	(*SendTestNoticeResponse)(nil),     // 133: provisionr.v1.SendTestNoticeResponse
+	(*NoticeDelivery)(nil),             // 134: provisionr.v1.NoticeDelivery
+	(*SetLogLevelRequest)(nil),         // 135: provisionr.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 136: provisionr.v1.SetLogLevelResponse
+	(*ListAuditRecordsRequest)(nil),    // 137: provisionr.v1.ListAuditRecordsRequest
+	(*ListAuditRecordsResponse)(nil),   // 138: provisionr.v1.ListAuditRecordsResponse
+	(*GetClusterRequest)(nil),          // 139: provisionr.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),         // 140: provisionr.v1.GetClusterResponse
+	(*AuthorityStatus)(nil),            // 141: provisionr.v1.AuthorityStatus
+	(*TransferLeadershipRequest)(nil),  // 142: provisionr.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 143: provisionr.v1.TransferLeadershipResponse
+	(*RotateAuthorityRequest)(nil),     // 144: provisionr.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 145: provisionr.v1.RotateAuthorityResponse
+	(*ListMembersRequest)(nil),         // 146: provisionr.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 147: provisionr.v1.ListMembersResponse
+	(*CreateJoinTokenRequest)(nil),     // 148: provisionr.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),    // 149: provisionr.v1.CreateJoinTokenResponse
+	(*RemoveMemberRequest)(nil),        // 150: provisionr.v1.RemoveMemberRequest
+	(*SaveSnapshotRequest)(nil),        // 151: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),              // 152: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),          // 153: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),         // 154: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),          // 155: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),    // 156: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),   // 157: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),   // 158: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),          // 159: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),         // 160: provisionr.v1.SignSshKeyResponse
+	(*GetSshAuthoritiesRequest)(nil),   // 161: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),  // 162: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),           // 163: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 164: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),          // 165: provisionr.v1.DeleteUserRequest
+	(*IssueCertificateRequest)(nil),    // 166: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),   // 167: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),          // 168: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 169: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 170: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),         // 171: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),        // 172: provisionr.v1.CreateTokenResponse
+	nil,                                // 173: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                // 174: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                // 175: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	(*Object)(nil),                     // 176: provisionr.v1.Object
+	(*durationpb.Duration)(nil),        // 177: google.protobuf.Duration
+	(*Version)(nil),                    // 178: provisionr.v1.Version
+	(*Change)(nil),                     // 179: provisionr.v1.Change
+	(*Machine)(nil),                    // 180: provisionr.v1.Machine
+	(Consistency)(0),                   // 181: provisionr.v1.Consistency
+	(*Pool)(nil),                       // 182: provisionr.v1.Pool
+	(*Proof)(nil),                      // 183: provisionr.v1.Proof
+	(*timestamppb.Timestamp)(nil),      // 184: google.protobuf.Timestamp
+	(*Caller)(nil),                     // 185: provisionr.v1.Caller
+	(*Undo)(nil),                       // 186: provisionr.v1.Undo
+	(*SlotFailure)(nil),                // 187: provisionr.v1.SlotFailure
+	(*Failure)(nil),                    // 188: provisionr.v1.Failure
+	(*FieldChange)(nil),                // 189: provisionr.v1.FieldChange
+	(*Snapshot)(nil),                   // 190: provisionr.v1.Snapshot
+	(*DiskUsage)(nil),                  // 191: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),            // 192: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                       // 193: provisionr.v1.Wish
+	(*Choice)(nil),                     // 194: provisionr.v1.Choice
+	(Phase)(0),                         // 195: provisionr.v1.Phase
+	(*BakedImage)(nil),                 // 196: provisionr.v1.BakedImage
+	(*Zone)(nil),                       // 197: provisionr.v1.Zone
+	(*Network)(nil),                    // 198: provisionr.v1.Network
+	(*Provider)(nil),                   // 199: provisionr.v1.Provider
+	(*StaticRecord)(nil),               // 200: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                        // 201: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                    // 202: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                   // 203: provisionr.v1.Metadata
+	(*Workflow)(nil),                   // 204: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                // 205: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                   // 206: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),              // 207: provisionr.v1.CollectedFile
+	(*Event)(nil),                      // 208: provisionr.v1.Event
+	(*AuditRecord)(nil),                // 209: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                    // 210: provisionr.v1.Cluster
+	(*MemberStatus)(nil),               // 211: provisionr.v1.MemberStatus
+	(*Grant)(nil),                      // 212: provisionr.v1.Grant
+	(*User)(nil),                       // 213: provisionr.v1.User
+	(*Token)(nil),                      // 214: provisionr.v1.Token
+	(Role)(0),                          // 215: provisionr.v1.Role
+	(*Origin)(nil),                     // 216: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),          // 217: provisionr.v1.GetUpdatesRequest
+	(*GetUpdatesResponse)(nil),         // 218: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	172, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	173, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	176, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	177, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	3,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	174, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	178, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	4,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	172, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	176, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	6,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	175, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	174, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	172, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	173, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	169, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
-	175, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	174, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	176, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	179, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	178, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	176, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	177, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	173, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	179, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	178, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	180, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	12,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	173, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	173, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	177, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	177, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	181, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	15,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	174, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	177, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	178, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	174, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	177, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	174, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	178, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	181, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	182, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	178, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	181, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	178, // 27: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	28,  // 28: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	177, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	179, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	176, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	174, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	177, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	181, // 29: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 30: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	183, // 31: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	180, // 32: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	178, // 33: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	181, // 34: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	28,  // 35: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	174, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	177, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	180, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	181, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	178, // 36: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	181, // 37: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	184, // 38: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	185, // 39: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	30,  // 40: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	31,  // 41: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	174, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	180, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	178, // 42: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	184, // 43: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
 	29,  // 44: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	182, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	183, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	186, // 45: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	187, // 46: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
 	0,   // 47: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	183, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	180, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	180, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	184, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	174, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	175, // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	174, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	177, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	187, // 48: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	184, // 49: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	184, // 50: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	188, // 51: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	178, // 52: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	179, // 53: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	178, // 54: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	181, // 55: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	41,  // 56: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	174, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	180, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	181, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	182, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	177, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	185, // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	174, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	173, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	186, // 65: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
-	173, // 66: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	174, // 67: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	176, // 68: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	177, // 69: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	173, // 70: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	176, // 71: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	174, // 72: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	177, // 73: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	187, // 74: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
-	173, // 75: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
-	58,  // 76: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
-	180, // 77: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
-	60,  // 78: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	180, // 79: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	173, // 80: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
-	65,  // 81: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
-	30,  // 82: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	174, // 83: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	180, // 84: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	177, // 85: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
-	71,  // 86: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	174, // 87: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	180, // 88: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
-	80,  // 89: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	174, // 90: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	188, // 91: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	189, // 92: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	190, // 93: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	174, // 94: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	191, // 95: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	192, // 96: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	177, // 97: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	193, // 98: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	174, // 99: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	194, // 100: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	174, // 101: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	195, // 102: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	174, // 103: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	177, // 104: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	196, // 105: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	177, // 106: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
-	91,  // 107: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	174, // 108: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	197, // 109: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	174, // 110: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	177, // 111: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	198, // 112: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	174, // 113: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	177, // 114: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
-	99,  // 115: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	174, // 116: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	199, // 117: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	180, // 118: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
-	100, // 119: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
-	177, // 120: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
-	105, // 121: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	174, // 122: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	200, // 123: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	180, // 124: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	173, // 125: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	170, // 126: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	201, // 127: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	202, // 128: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	177, // 129: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	201, // 130: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	174, // 131: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	173, // 132: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	177, // 133: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	171, // 134: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	203, // 135: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	204, // 136: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	174, // 137: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	172, // 138: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
-	123, // 139: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	174, // 140: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	173, // 141: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	180, // 142: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	130, // 143: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	180, // 144: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	180, // 145: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	205, // 146: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	177, // 147: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	206, // 148: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	174, // 149: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	181, // 150: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
-	137, // 151: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	180, // 152: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	180, // 153: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	173, // 154: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	180, // 155: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	207, // 156: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	180, // 157: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
-	181, // 158: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	208, // 159: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	180, // 160: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	180, // 161: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
-	173, // 162: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	180, // 163: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	209, // 164: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	173, // 165: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	210, // 166: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	211, // 167: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	173, // 168: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	210, // 169: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	212, // 170: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	5,   // 171: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
-	8,   // 172: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
-	1,   // 173: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
-	16,  // 174: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
-	18,  // 175: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
-	19,  // 176: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
-	20,  // 177: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
-	22,  // 178: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
-	23,  // 179: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
-	10,  // 180: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
-	13,  // 181: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
-	25,  // 182: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
-	27,  // 183: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
-	32,  // 184: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
-	33,  // 185: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
-	34,  // 186: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
-	37,  // 187: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
-	35,  // 188: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
-	39,  // 189: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
-	42,  // 190: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
-	54,  // 191: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
-	56,  // 192: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 193: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 194: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	213, // 195: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
-	61,  // 196: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
-	62,  // 197: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
-	52,  // 198: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
-	44,  // 199: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
-	46,  // 200: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
-	47,  // 201: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
-	49,  // 202: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
-	56,  // 203: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
-	50,  // 204: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
-	56,  // 205: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
-	56,  // 206: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
-	67,  // 207: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
-	81,  // 208: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 209: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
-	81,  // 210: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
-	86,  // 211: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
-	86,  // 212: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
-	86,  // 213: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
-	85,  // 214: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
-	74,  // 215: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
-	76,  // 216: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
-	78,  // 217: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
-	89,  // 218: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
-	87,  // 219: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
-	88,  // 220: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
-	69,  // 221: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
-	72,  // 222: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
-	73,  // 223: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
-	81,  // 224: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
-	93,  // 225: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
-	95,  // 226: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
-	85,  // 227: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
-	97,  // 228: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
-	101, // 229: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
-	102, // 230: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
-	103, // 231: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
-	86,  // 232: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
-	106, // 233: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
-	108, // 234: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
-	107, // 235: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
-	110, // 236: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
-	112, // 237: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
-	113, // 238: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
-	115, // 239: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
-	117, // 240: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
-	118, // 241: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
-	119, // 242: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
-	119, // 243: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
-	121, // 244: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
-	135, // 245: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
-	142, // 246: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
-	144, // 247: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
-	146, // 248: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
-	138, // 249: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
-	140, // 250: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	147, // 251: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	148, // 252: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	131, // 253: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	128, // 254: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	133, // 255: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	126, // 256: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	124, // 257: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	159, // 258: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	161, // 259: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	162, // 260: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	154, // 261: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	155, // 262: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	157, // 263: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	164, // 264: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	166, // 265: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	167, // 266: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	149, // 267: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	151, // 268: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	152, // 269: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	7,   // 270: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	9,   // 271: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	2,   // 272: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	17,  // 273: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	178, // 274: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	21,  // 275: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	21,  // 276: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 277: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	24,  // 278: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	11,  // 279: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	14,  // 280: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	26,  // 281: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	28,  // 282: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	36,  // 283: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 284: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	36,  // 285: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	38,  // 286: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	36,  // 287: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	40,  // 288: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	43,  // 289: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	55,  // 290: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	176, // 291: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	59,  // 292: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	57,  // 293: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	214, // 294: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
-	21,  // 295: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	63,  // 296: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	53,  // 297: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	45,  // 298: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	21,  // 299: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	36,  // 300: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	176, // 301: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	48,  // 302: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	51,  // 303: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	64,  // 304: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	66,  // 305: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	68,  // 306: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	82,  // 307: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	83,  // 308: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	84,  // 309: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	193, // 310: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	194, // 311: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	195, // 312: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	21,  // 313: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	75,  // 314: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	77,  // 315: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	79,  // 316: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	90,  // 317: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	21,  // 318: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	21,  // 319: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	70,  // 320: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	21,  // 321: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	21,  // 322: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	92,  // 323: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	94,  // 324: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	96,  // 325: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	21,  // 326: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	98,  // 327: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	21,  // 328: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	21,  // 329: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	104, // 330: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	200, // 331: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	21,  // 332: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	109, // 333: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	200, // 334: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	111, // 335: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	201, // 336: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	114, // 337: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	116, // 338: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	201, // 339: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	201, // 340: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	120, // 341: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	204, // 342: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	122, // 343: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	136, // 344: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	143, // 345: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	145, // 346: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	21,  // 347: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	139, // 348: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	141, // 349: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	148, // 350: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	21,  // 351: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	132, // 352: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	129, // 353: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	134, // 354: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	127, // 355: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	125, // 356: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	160, // 357: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	21,  // 358: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	163, // 359: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	21,  // 360: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	156, // 361: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	158, // 362: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	165, // 363: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	168, // 364: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	21,  // 365: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	150, // 366: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	21,  // 367: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	153, // 368: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	270, // [270:369] is the sub-list for method output_type
-	171, // [171:270] is the sub-list for method input_type
-	171, // [171:171] is the sub-list for extension type_name
-	171, // [171:171] is the sub-list for extension extendee
-	0,   // [0:171] is the sub-list for field type_name
+	178, // 57: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	184, // 58: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	185, // 59: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	186, // 60: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	181, // 61: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	189, // 62: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	178, // 63: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	177, // 64: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	190, // 65: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
+	177, // 66: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	178, // 67: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	180, // 68: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	178, // 69: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
+	181, // 70: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	177, // 71: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	180, // 72: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	178, // 73: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	181, // 74: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	191, // 75: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	177, // 76: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	62,  // 77: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
+	184, // 78: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	64,  // 79: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
+	184, // 80: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	177, // 81: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	69,  // 82: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
+	30,  // 83: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
+	178, // 84: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	184, // 85: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	181, // 86: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	75,  // 87: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
+	178, // 88: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	184, // 89: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	84,  // 90: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
+	178, // 91: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	192, // 92: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	193, // 93: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	194, // 94: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	178, // 95: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	195, // 96: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	196, // 97: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	181, // 98: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	197, // 99: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	178, // 100: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	198, // 101: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	178, // 102: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	199, // 103: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	178, // 104: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	181, // 105: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	200, // 106: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	181, // 107: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	95,  // 108: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
+	178, // 109: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	201, // 110: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	178, // 111: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	181, // 112: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	202, // 113: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	178, // 114: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	181, // 115: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	103, // 116: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
+	178, // 117: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	203, // 118: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	184, // 119: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	104, // 120: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
+	181, // 121: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	109, // 122: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
+	178, // 123: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	204, // 124: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	184, // 125: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	177, // 126: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	174, // 127: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	205, // 128: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	206, // 129: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	181, // 130: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	205, // 131: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	178, // 132: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	177, // 133: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	181, // 134: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	175, // 135: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	207, // 136: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	208, // 137: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	178, // 138: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	176, // 139: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	127, // 140: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
+	178, // 141: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	177, // 142: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	184, // 143: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	134, // 144: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
+	184, // 145: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	184, // 146: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	209, // 147: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	181, // 148: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	210, // 149: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	178, // 150: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	185, // 151: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	141, // 152: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
+	184, // 153: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	184, // 154: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	177, // 155: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	184, // 156: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	211, // 157: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	184, // 158: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	185, // 159: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	212, // 160: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	184, // 161: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	184, // 162: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	177, // 163: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	184, // 164: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	213, // 165: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	177, // 166: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	214, // 167: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	215, // 168: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	177, // 169: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	214, // 170: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	216, // 171: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	5,   // 172: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
+	8,   // 173: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
+	1,   // 174: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
+	16,  // 175: provisionr.v1.PoolService.ListPools:input_type -> provisionr.v1.ListPoolsRequest
+	18,  // 176: provisionr.v1.PoolService.GetPool:input_type -> provisionr.v1.GetPoolRequest
+	19,  // 177: provisionr.v1.PoolService.DeletePool:input_type -> provisionr.v1.DeletePoolRequest
+	20,  // 178: provisionr.v1.PoolService.ScalePool:input_type -> provisionr.v1.ScalePoolRequest
+	22,  // 179: provisionr.v1.PoolService.ListProofs:input_type -> provisionr.v1.ListProofsRequest
+	23,  // 180: provisionr.v1.PoolService.VerifyPool:input_type -> provisionr.v1.VerifyPoolRequest
+	10,  // 181: provisionr.v1.PoolService.MeasureClocks:input_type -> provisionr.v1.MeasureClocksRequest
+	13,  // 182: provisionr.v1.PoolService.ListReach:input_type -> provisionr.v1.ListReachRequest
+	25,  // 183: provisionr.v1.RolloutService.ListRollouts:input_type -> provisionr.v1.ListRolloutsRequest
+	27,  // 184: provisionr.v1.RolloutService.GetRollout:input_type -> provisionr.v1.GetRolloutRequest
+	32,  // 185: provisionr.v1.RolloutService.PauseRollout:input_type -> provisionr.v1.PauseRolloutRequest
+	33,  // 186: provisionr.v1.RolloutService.ResumeRollout:input_type -> provisionr.v1.ResumeRolloutRequest
+	34,  // 187: provisionr.v1.RolloutService.AbortRollout:input_type -> provisionr.v1.AbortRolloutRequest
+	37,  // 188: provisionr.v1.RolloutService.UndoRollout:input_type -> provisionr.v1.UndoRolloutRequest
+	35,  // 189: provisionr.v1.RolloutService.AdoptImage:input_type -> provisionr.v1.AdoptImageRequest
+	39,  // 190: provisionr.v1.RolloutService.ListRevisions:input_type -> provisionr.v1.ListRevisionsRequest
+	42,  // 191: provisionr.v1.RolloutService.DiffRevisions:input_type -> provisionr.v1.DiffRevisionsRequest
+	58,  // 192: provisionr.v1.MachineService.ListMachines:input_type -> provisionr.v1.ListMachinesRequest
+	60,  // 193: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
+	60,  // 194: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
+	60,  // 195: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
+	217, // 196: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	65,  // 197: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
+	66,  // 198: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
+	52,  // 199: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
+	54,  // 200: provisionr.v1.MachineService.EnforceMachine:input_type -> provisionr.v1.EnforceMachineRequest
+	56,  // 201: provisionr.v1.MachineService.LeaveMachine:input_type -> provisionr.v1.LeaveMachineRequest
+	44,  // 202: provisionr.v1.MachineService.UpgradeAgents:input_type -> provisionr.v1.UpgradeAgentsRequest
+	46,  // 203: provisionr.v1.MachineService.RebootMachine:input_type -> provisionr.v1.RebootMachineRequest
+	47,  // 204: provisionr.v1.MachineService.ReplaceMachine:input_type -> provisionr.v1.ReplaceMachineRequest
+	49,  // 205: provisionr.v1.MachineService.HoldMachine:input_type -> provisionr.v1.HoldMachineRequest
+	60,  // 206: provisionr.v1.MachineService.ListSnapshots:input_type -> provisionr.v1.GetMachineRequest
+	50,  // 207: provisionr.v1.MachineService.RemoveMachine:input_type -> provisionr.v1.RemoveMachineRequest
+	60,  // 208: provisionr.v1.MachineService.ExplainMachine:input_type -> provisionr.v1.GetMachineRequest
+	60,  // 209: provisionr.v1.MachineService.GetUserData:input_type -> provisionr.v1.GetMachineRequest
+	71,  // 210: provisionr.v1.MachineService.GetConsole:input_type -> provisionr.v1.GetConsoleRequest
+	85,  // 211: provisionr.v1.InfraService.ListZones:input_type -> provisionr.v1.ListInfraRequest
+	85,  // 212: provisionr.v1.InfraService.ListNetworks:input_type -> provisionr.v1.ListInfraRequest
+	85,  // 213: provisionr.v1.InfraService.ListProviders:input_type -> provisionr.v1.ListInfraRequest
+	90,  // 214: provisionr.v1.InfraService.GetZone:input_type -> provisionr.v1.GetObjectRequest
+	90,  // 215: provisionr.v1.InfraService.GetNetwork:input_type -> provisionr.v1.GetObjectRequest
+	90,  // 216: provisionr.v1.InfraService.GetProvider:input_type -> provisionr.v1.GetObjectRequest
+	89,  // 217: provisionr.v1.InfraService.DeleteInfra:input_type -> provisionr.v1.DeleteInfraRequest
+	78,  // 218: provisionr.v1.InfraService.AuditProvider:input_type -> provisionr.v1.AuditProviderRequest
+	80,  // 219: provisionr.v1.InfraService.CheckProvider:input_type -> provisionr.v1.CheckProviderRequest
+	82,  // 220: provisionr.v1.InfraService.LoseProvider:input_type -> provisionr.v1.LoseProviderRequest
+	93,  // 221: provisionr.v1.InfraService.ListRecords:input_type -> provisionr.v1.ListRecordsRequest
+	91,  // 222: provisionr.v1.InfraService.PutRecord:input_type -> provisionr.v1.PutRecordRequest
+	92,  // 223: provisionr.v1.InfraService.DeleteRecord:input_type -> provisionr.v1.DeleteRecordRequest
+	73,  // 224: provisionr.v1.InfraService.ListZoneKeys:input_type -> provisionr.v1.ListZoneKeysRequest
+	76,  // 225: provisionr.v1.InfraService.RollZoneKey:input_type -> provisionr.v1.RollZoneKeyRequest
+	77,  // 226: provisionr.v1.InfraService.ActivateZoneKey:input_type -> provisionr.v1.ActivateZoneKeyRequest
+	85,  // 227: provisionr.v1.VpnService.ListVpns:input_type -> provisionr.v1.ListInfraRequest
+	97,  // 228: provisionr.v1.VpnService.ListVpnPeers:input_type -> provisionr.v1.ListVpnPeersRequest
+	99,  // 229: provisionr.v1.VpnService.GetVpnPeerConfig:input_type -> provisionr.v1.GetVpnPeerConfigRequest
+	89,  // 230: provisionr.v1.VpnService.DeleteVpn:input_type -> provisionr.v1.DeleteInfraRequest
+	101, // 231: provisionr.v1.SecretService.ListSecrets:input_type -> provisionr.v1.ListSecretsRequest
+	105, // 232: provisionr.v1.SecretService.PutSecret:input_type -> provisionr.v1.PutSecretRequest
+	106, // 233: provisionr.v1.SecretService.DeleteSecret:input_type -> provisionr.v1.DeleteSecretRequest
+	107, // 234: provisionr.v1.WorkflowService.ListWorkflows:input_type -> provisionr.v1.ListWorkflowsRequest
+	90,  // 235: provisionr.v1.WorkflowService.GetWorkflow:input_type -> provisionr.v1.GetObjectRequest
+	110, // 236: provisionr.v1.WorkflowService.DeleteWorkflow:input_type -> provisionr.v1.DeleteWorkflowRequest
+	112, // 237: provisionr.v1.WorkflowService.RunWorkflow:input_type -> provisionr.v1.RunWorkflowRequest
+	111, // 238: provisionr.v1.WorkflowService.SteerWorkflow:input_type -> provisionr.v1.SteerWorkflowRequest
+	114, // 239: provisionr.v1.WorkflowService.ListWorkflowRuns:input_type -> provisionr.v1.ListWorkflowRunsRequest
+	116, // 240: provisionr.v1.WorkflowService.GetWorkflowRun:input_type -> provisionr.v1.GetWorkflowRunRequest
+	117, // 241: provisionr.v1.WorkflowService.GetWorkflowOutput:input_type -> provisionr.v1.GetWorkflowOutputRequest
+	119, // 242: provisionr.v1.WorkflowService.GetWorkflowFiles:input_type -> provisionr.v1.GetWorkflowFilesRequest
+	121, // 243: provisionr.v1.WorkflowService.AnswerApproval:input_type -> provisionr.v1.AnswerApprovalRequest
+	122, // 244: provisionr.v1.WorkflowService.SteerWorkflowRun:input_type -> provisionr.v1.SteerWorkflowRunRequest
+	123, // 245: provisionr.v1.EventService.ListEvents:input_type -> provisionr.v1.ListEventsRequest
+	123, // 246: provisionr.v1.EventService.WatchEvents:input_type -> provisionr.v1.ListEventsRequest
+	125, // 247: provisionr.v1.WatchService.Watch:input_type -> provisionr.v1.WatchRequest
+	139, // 248: provisionr.v1.ClusterService.GetCluster:input_type -> provisionr.v1.GetClusterRequest
+	146, // 249: provisionr.v1.ClusterService.ListMembers:input_type -> provisionr.v1.ListMembersRequest
+	148, // 250: provisionr.v1.ClusterService.CreateJoinToken:input_type -> provisionr.v1.CreateJoinTokenRequest
+	150, // 251: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
+	142, // 252: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
+	144, // 253: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
+	151, // 254: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	152, // 255: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	135, // 256: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	132, // 257: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	137, // 258: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	130, // 259: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	128, // 260: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	163, // 261: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	165, // 262: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	166, // 263: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	158, // 264: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	159, // 265: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	161, // 266: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	168, // 267: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	170, // 268: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	171, // 269: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	153, // 270: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	155, // 271: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	156, // 272: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	7,   // 273: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	9,   // 274: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	2,   // 275: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	17,  // 276: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	182, // 277: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	21,  // 278: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	21,  // 279: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 280: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	24,  // 281: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	11,  // 282: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	14,  // 283: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	26,  // 284: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	28,  // 285: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	36,  // 286: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 287: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	36,  // 288: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	38,  // 289: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	36,  // 290: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	40,  // 291: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	43,  // 292: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	59,  // 293: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	180, // 294: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	63,  // 295: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	61,  // 296: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	218, // 297: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	21,  // 298: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	67,  // 299: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	53,  // 300: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	55,  // 301: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
+	57,  // 302: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
+	45,  // 303: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	21,  // 304: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	36,  // 305: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	180, // 306: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	48,  // 307: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	51,  // 308: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	68,  // 309: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	70,  // 310: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	72,  // 311: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	86,  // 312: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	87,  // 313: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	88,  // 314: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	197, // 315: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	198, // 316: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	199, // 317: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	21,  // 318: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	79,  // 319: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	81,  // 320: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	83,  // 321: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	94,  // 322: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	21,  // 323: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	21,  // 324: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	74,  // 325: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	21,  // 326: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	21,  // 327: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	96,  // 328: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	98,  // 329: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	100, // 330: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	21,  // 331: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	102, // 332: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	21,  // 333: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	21,  // 334: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	108, // 335: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	204, // 336: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	21,  // 337: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	113, // 338: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	204, // 339: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	115, // 340: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	205, // 341: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	118, // 342: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	120, // 343: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	205, // 344: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	205, // 345: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	124, // 346: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	208, // 347: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	126, // 348: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	140, // 349: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	147, // 350: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	149, // 351: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	21,  // 352: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	143, // 353: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	145, // 354: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	152, // 355: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	21,  // 356: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	136, // 357: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	133, // 358: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	138, // 359: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	131, // 360: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	129, // 361: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	164, // 362: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	21,  // 363: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	167, // 364: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	21,  // 365: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	160, // 366: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	162, // 367: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	169, // 368: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	172, // 369: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	21,  // 370: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	154, // 371: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	21,  // 372: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	157, // 373: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	273, // [273:374] is the sub-list for method output_type
+	172, // [172:273] is the sub-list for method input_type
+	172, // [172:172] is the sub-list for extension type_name
+	172, // [172:172] is the sub-list for extension extendee
+	0,   // [0:172] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_services_proto_init() }
@@ -13004,39 +13271,39 @@ func file_provisionr_v1_services_proto_init() {
 	file_provisionr_v1_services_proto_msgTypes[4].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[16].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[25].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[54].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[56].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[62].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[58].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[60].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[66].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
 		(*ExecResponse_Error)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[81].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[82].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[83].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[89].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[91].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[85].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[86].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[87].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[93].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[95].OneofWrappers = []any{}
 	file_provisionr_v1_services_proto_msgTypes[97].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[103].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[110].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[119].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[121].OneofWrappers = []any{
+	file_provisionr_v1_services_proto_msgTypes[101].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[107].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[114].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[123].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[125].OneofWrappers = []any{
 		(*WatchResponse_Put)(nil),
 		(*WatchResponse_Removed)(nil),
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[159].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[164].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[163].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[168].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   171,
+			NumMessages:   175,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -1027,6 +1027,8 @@ const (
 	MachineService_DeleteMachine_FullMethodName   = "/provisionr.v1.MachineService/DeleteMachine"
 	MachineService_Exec_FullMethodName            = "/provisionr.v1.MachineService/Exec"
 	MachineService_AdoptMachine_FullMethodName    = "/provisionr.v1.MachineService/AdoptMachine"
+	MachineService_EnforceMachine_FullMethodName  = "/provisionr.v1.MachineService/EnforceMachine"
+	MachineService_LeaveMachine_FullMethodName    = "/provisionr.v1.MachineService/LeaveMachine"
 	MachineService_UpgradeAgents_FullMethodName   = "/provisionr.v1.MachineService/UpgradeAgents"
 	MachineService_RebootMachine_FullMethodName   = "/provisionr.v1.MachineService/RebootMachine"
 	MachineService_ReplaceMachine_FullMethodName  = "/provisionr.v1.MachineService/ReplaceMachine"
@@ -1060,6 +1062,10 @@ type MachineServiceClient interface {
 	Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error)
 	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(ctx context.Context, in *AdoptMachineRequest, opts ...grpc.CallOption) (*AdoptMachineResponse, error)
+	// EnforceMachine lets a machine that was adopted with audit correct its differences.
+	EnforceMachine(ctx context.Context, in *EnforceMachineRequest, opts ...grpc.CallOption) (*EnforceMachineResponse, error)
+	// LeaveMachine has an adopted machine restore its own settings and remove its agent, and frees its slot.
+	LeaveMachine(ctx context.Context, in *LeaveMachineRequest, opts ...grpc.CallOption) (*LeaveMachineResponse, error)
 	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
 	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(ctx context.Context, in *UpgradeAgentsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[UpgradeAgentsResponse], error)
@@ -1174,6 +1180,26 @@ func (c *machineServiceClient) AdoptMachine(ctx context.Context, in *AdoptMachin
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AdoptMachineResponse)
 	err := c.cc.Invoke(ctx, MachineService_AdoptMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) EnforceMachine(ctx context.Context, in *EnforceMachineRequest, opts ...grpc.CallOption) (*EnforceMachineResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EnforceMachineResponse)
+	err := c.cc.Invoke(ctx, MachineService_EnforceMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineServiceClient) LeaveMachine(ctx context.Context, in *LeaveMachineRequest, opts ...grpc.CallOption) (*LeaveMachineResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LeaveMachineResponse)
+	err := c.cc.Invoke(ctx, MachineService_LeaveMachine_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1301,6 +1327,10 @@ type MachineServiceServer interface {
 	Exec(*ExecRequest, grpc.ServerStreamingServer[ExecResponse]) error
 	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(context.Context, *AdoptMachineRequest) (*AdoptMachineResponse, error)
+	// EnforceMachine lets a machine that was adopted with audit correct its differences.
+	EnforceMachine(context.Context, *EnforceMachineRequest) (*EnforceMachineResponse, error)
+	// LeaveMachine has an adopted machine restore its own settings and remove its agent, and frees its slot.
+	LeaveMachine(context.Context, *LeaveMachineRequest) (*LeaveMachineResponse, error)
 	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
 	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(*UpgradeAgentsRequest, grpc.ServerStreamingServer[UpgradeAgentsResponse]) error
@@ -1355,6 +1385,12 @@ func (UnimplementedMachineServiceServer) Exec(*ExecRequest, grpc.ServerStreaming
 }
 func (UnimplementedMachineServiceServer) AdoptMachine(context.Context, *AdoptMachineRequest) (*AdoptMachineResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdoptMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) EnforceMachine(context.Context, *EnforceMachineRequest) (*EnforceMachineResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EnforceMachine not implemented")
+}
+func (UnimplementedMachineServiceServer) LeaveMachine(context.Context, *LeaveMachineRequest) (*LeaveMachineResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method LeaveMachine not implemented")
 }
 func (UnimplementedMachineServiceServer) UpgradeAgents(*UpgradeAgentsRequest, grpc.ServerStreamingServer[UpgradeAgentsResponse]) error {
 	return status.Error(codes.Unimplemented, "method UpgradeAgents not implemented")
@@ -1537,6 +1573,42 @@ func _MachineService_AdoptMachine_Handler(srv interface{}, ctx context.Context, 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MachineServiceServer).AdoptMachine(ctx, req.(*AdoptMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_EnforceMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EnforceMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).EnforceMachine(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_EnforceMachine_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).EnforceMachine(ctx, req.(*EnforceMachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MachineService_LeaveMachine_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LeaveMachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServiceServer).LeaveMachine(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MachineService_LeaveMachine_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServiceServer).LeaveMachine(ctx, req.(*LeaveMachineRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1730,6 +1802,14 @@ var MachineService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AdoptMachine",
 			Handler:    _MachineService_AdoptMachine_Handler,
+		},
+		{
+			MethodName: "EnforceMachine",
+			Handler:    _MachineService_EnforceMachine_Handler,
+		},
+		{
+			MethodName: "LeaveMachine",
+			Handler:    _MachineService_LeaveMachine_Handler,
 		},
 		{
 			MethodName: "RebootMachine",

@@ -149,3 +149,13 @@ func (db *DB) Belongs(u User, group string) bool {
 	g, ok := db.groups[group]
 	return ok && (g.GID == u.GID || slices.Contains(g.Members, u.Name))
 }
+
+// GroupsOf returns the groups that a user belongs to, in no order.
+func (db *DB) GroupsOf(u User) (names []string) {
+	for name := range db.groups {
+		if db.Belongs(u, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}

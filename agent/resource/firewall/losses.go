@@ -1,0 +1,99 @@
+package firewall
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/port"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// The ports of DHCP clients, which every policy admits.
+const (
+	dhcpClient  = 68
+	dhcp6Client = 546
+)
+
+// losses names the listening ports that the policy would close. It does not know which of them another firewall closes already.
+func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
+	f := &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
+	if err := f.render(); err != nil || !f.enabled {
+		return nil, err
+	}
+	if conffile.Exists(h, recordPath) {
+		if c, err := f.checkKernel(); err != nil || c.diff == "" {
+			return nil, err // The policy is in force already.
+		}
+	}
+	all, err := listeners(h)
+	if err != nil {
+		return nil, err
+	}
+	names := programsOf(h, all)
+	for _, l := range all {
+		fate, program := fateOf(s, l), cmp.Or(names[l.socket], "kernel")
+		if fate == "" {
+			continue
+		}
+		if program == "docker-proxy" || program == "dockerd" {
+			fate = "stays open where Docker forwards it; for local containers and unforwarded IPv6, it " + fate
+		}
+		lost = append(lost, fmt.Sprintf("port %d/%s (%s) %s", l.port, l.protocol, program, fate))
+	}
+	forwards, _ := h.ReadFile("/proc/sys/net/ipv4/ip_forward")
+	if v := s.Machine.GetVpn(); (v.GetGateway() || v.GetRelay()) && string(forwards) == "1\n" {
+		lost = append(lost, "only the VPN's traffic is forwarded, and no longer that of containers or other networks")
+	}
+	return lost, nil
+}
+
+// fateOf says to whom the policy closes a listener, or returns "" if it stays open to all or is the agent's.
+func fateOf(s *desired.State, l listener) string {
+	builtIn := map[string][]uint32{"tcp": {port.Greeting, port.Canary}, "udp": {dhcpClient, dhcp6Client}}
+	if v := s.Machine.GetVpn(); v != nil {
+		builtIn["udp"] = append(builtIn["udp"], vpnPort(v))
+	}
+	if slices.Contains(builtIn[l.protocol], l.port) {
+		return ""
+	}
+	var allowed, dropped []string
+	for _, r := range s.Pool.GetFirewall().GetRules() {
+		hasPort := slices.ContainsFunc(r.Ports, func(p *agentv1.PortRange) bool { return p.First <= l.port && l.port <= p.Last })
+		if r.Protocol != anyProtocol && (r.Protocol != l.protocol || !hasPort) {
+			continue
+		}
+		from := slices.Concat(r.Cidrs, r.Machines)
+		for _, pool := range r.Pools {
+			from = append(from, "pool "+pool)
+		}
+		if r.Vpn {
+			from = append(from, "the VPN")
+		}
+		if r.Drop {
+			dropped = append(dropped, from...)
+		} else {
+			allowed = append(allowed, from...)
+		}
+	}
+	if allowed == nil {
+		return "is closed"
+	}
+	var to []string
+	if !slices.Contains(allowed, "0.0.0.0/0") || !slices.Contains(allowed, "::/0") {
+		to = append(to, "all but "+text.Few(allowed))
+	}
+	if dropped != nil {
+		to = append(to, text.Few(dropped))
+	}
+	if to == nil {
+		return ""
+	}
+	return "is closed to " + strings.Join(to, ", and to ")
+}

@@ -1,0 +1,124 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+// notePath stores the machine's own /etc/hostname and running host name, in this order.
+const notePath = conffile.StateDir + "/hostname.json"
+
+// ownLine returns the agent's entry in /etc/hosts. name is empty unless the agent has also set the host name.
+func ownLine(hosts string) (address, fqdn, name string) {
+	if rest, ours := strings.CutPrefix(hosts, header+loopback); ours {
+		_, _ = fmt.Sscanln(rest, &address, &fqdn, &name) // What is missing stays empty.
+	}
+	return address, fqdn, name
+}
+
+// rememberName saves the machine's own name, unless an agent has replaced it already.
+func rememberName(h *host.Host) error {
+	now, err := conffile.ReadOptional(h, hostsPath, maxHosts)
+	if _, _, name := ownLine(string(now)); err != nil || name != "" {
+		return err
+	}
+	return conffile.Remember(h, notePath, namePath, kernelName)
+}
+
+// keptName gives the machine its own name back if keepHostname is set after it was renamed.
+type keptName struct{ host *host.Host }
+
+func (keptName) Name() string { return "hosts/hostname" }
+
+func (r keptName) Check(context.Context) (converge.Diff, error) {
+	now, err := conffile.ReadOptional(r.host, hostsPath, maxHosts)
+	if _, _, name := ownLine(string(now)); name == "" && !conffile.Exists(r.host, notePath) {
+		return converge.Diff{}, err
+	}
+	return converge.Diff{Text: "the machine's own host name is restored"}, err
+}
+
+func (r keptName) Apply(ctx context.Context) error {
+	_, err := leave(ctx, nil, r.host)
+	return err
+}
+
+// leave restores the host name and /etc/hosts. The records go last.
+func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
+	now, err := conffile.ReadOptional(h, hostsPath, maxHosts)
+	if err != nil {
+		return "", err
+	}
+	original := []byte(loopback + "::1 localhost ip6-localhost ip6-loopback\n")
+	if conffile.Kept(h, hostsPath) && !conffile.IsLink(h, conffile.KeptPath(hostsPath)) {
+		if original, err = conffile.Read(h, conffile.KeptPath(hostsPath), maxHosts); err != nil {
+			return "", err
+		}
+	}
+	note, err := restoreName(h, string(original), string(now))
+	if err != nil {
+		return "", err
+	}
+	switch {
+	case !strings.Contains(string(now), marker):
+	case conffile.Kept(h, hostsPath) && conffile.IsLink(h, conffile.KeptPath(hostsPath)):
+		err = conffile.GiveBack(h, hostsPath)
+	default:
+		err = conffile.Rewrite(h, hostsPath, withEdits(string(original), string(now)))
+	}
+	if err != nil {
+		return "", err
+	}
+	return note, errors.Join(conffile.Forget(h, hostsPath), conffile.Remove(h, notePath))
+}
+
+// restoreName falls back on the original /etc/hosts, because agents before 0.4.0 did not record the name.
+func restoreName(h *host.Host, original, now string) (note string, err error) {
+	saved, err := conffile.Remembered(h, notePath)
+	if err != nil {
+		return "", err
+	}
+	if len(saved) == 2 {
+		return "", errors.Join(conffile.Restore(h, saved[0]), setKernelName(h, strings.TrimSpace(string(saved[1].Content))))
+	}
+	address, _, given := ownLine(now)
+	if given == "" {
+		return "", nil
+	}
+	const remedy = "`hostnamectl set-hostname NAME` changes it"
+	for line := range strings.Lines(original) {
+		mapping, _, _ := strings.Cut(line, "#")
+		if f := strings.Fields(mapping); len(f) > 1 && (f[0] == debianLoopback || f[0] == address) {
+			name, _, _ := strings.Cut(f[1], ".")
+			note = fmt.Sprintf("the former host name was not recorded, so %s was taken from the former %s: %s", name, hostsPath, remedy)
+			return note, errors.Join(conffile.Rewrite(h, namePath, []byte(name+"\n")), setKernelName(h, name))
+		}
+	}
+	return fmt.Sprintf("the former host name was not recorded, so it stays %s: %s", given, remedy), nil
+}
+
+// withEdits returns the original /etc/hosts with the changes that people have made below the marker since.
+func withEdits(original, now string) []byte {
+	address, fqdn, name := ownLine(now)
+	carried, present := foreign(original, address, fqdn, name), foreign(now, address, fqdn, name)
+	var result []byte
+	for line := range strings.Lines(original) {
+		if entry := strings.TrimRight(line, " \t\r\n"); !slices.Contains(carried, entry) || slices.Contains(present, entry) {
+			result = append(result, line...)
+		}
+	}
+	for _, entry := range present {
+		if !slices.Contains(carried, entry) {
+			result = conffile.WithLine(string(result), strings.TrimSpace(entry))
+		}
+	}
+	return result
+}

@@ -1,0 +1,76 @@
+package hosts
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+const ownHosts = "127.0.0.1\tlocalhost\n127.0.1.1\tshop.example.com shop\n# Ours\n10.9.9.8 old\n10.9.9.9 db\n"
+
+func applyAll(t *testing.T, h *host.Host, keep bool) {
+	t.Helper()
+	s := &desired.State{
+		Machine: &agentv1.MachineComponent{Name: "zk-1", Fqdn: "zk-1.example.internal", Address: "10.0.0.7"},
+		Pool:    &agentv1.PoolComponent{KeepHostname: keep},
+	}
+	if _, err := resource.Unlist(New)(t.Context(), s, h); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func renamed(t *testing.T) *host.Host {
+	h, _, _ := hosttest.New(t)
+	for name, content := range map[string]string{kernelName: "running\n", namePath: "static\n", hostsPath: ownHosts} {
+		hosttest.Write(t, h, name, content)
+	}
+	applyAll(t, &h, false)
+	return &h
+}
+
+func contentOf(h *host.Host, names ...string) (all string) {
+	for _, name := range names {
+		content, _ := h.ReadFile(name)
+		all += string(content)
+	}
+	return all
+}
+
+func TestLeaveKeepsLaterEdits(t *testing.T) {
+	h := renamed(t)
+	hosttest.Write(t, *h, hostsPath, head+"10.9.9.9 db\n10.9.9.7 new\n")
+	want := strings.Replace(ownHosts, "10.9.9.8 old\n", "", 1) + "10.9.9.7 new\nstatic\nrunning"
+	for range 2 {
+		note, err := leave(t.Context(), nil, h)
+		if got := contentOf(h, hostsPath, namePath, kernelName); got != want || note != "" || err != nil {
+			t.Errorf("%q, %v:\n%s", note, err, got)
+		}
+	}
+}
+
+func TestKeepHostnameAfterRenaming(t *testing.T) {
+	h := renamed(t)
+	applyAll(t, h, true)
+	got := contentOf(h, hostsPath, namePath, kernelName)
+	for _, want := range []string{"10.0.0.7 zk-1.example.internal\n", "shop.example.com shop\n", "static\nrunning"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+}
+
+func FuzzUneditedHostsComeBack(f *testing.F) {
+	f.Add(ownHosts, true)
+	f.Add("10.0.0.7 www \r\n 10.1.1.1 a", false)
+	f.Fuzz(func(t *testing.T, original string, keep bool) {
+		now := render(original, "10.0.0.7", "zk-1.example.internal", map[bool]string{false: "zk-1"}[keep])
+		if got := string(withEdits(original, string(now))); got != original {
+			t.Errorf("%q became %q", original, got)
+		}
+	})
+}

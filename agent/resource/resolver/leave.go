@@ -1,0 +1,74 @@
+package resolver
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+// leave takes the stub out of every mechanism, since the machine may have changed from one to another.
+func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
+	r := &resolver{host: h}
+	f, err := r.facts(ctx)
+	if err != nil {
+		return "", err
+	}
+	removeDropIn := func(path, reader string, runs bool) error {
+		return conffile.NewSet(h, "leave-"+reader, conffile.File{Path: path, Absent: true}).Apply(func() error {
+			if !runs {
+				return nil
+			}
+			return h.Units.ReloadOrRestart(ctx, reader)
+		})
+	}
+	return "", errors.Join(
+		r.restoreConf(f),
+		removeDropIn(dropInPath, unit, f.resolvedRuns),
+		removeDropIn(managerConf, managerUnit, f.managerRuns),
+		r.removeLines(ctx, f),
+	)
+}
+
+// restoreConf restores resolv.conf. If the machine was given other servers meanwhile, as by DHCP, it gets those instead of the original's.
+func (r *resolver) restoreConf(f facts) error {
+	kept := conffile.Kept(r.host, confPath)
+	if f.target == stubLink && kept && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
+		return conffile.GiveBack(r.host, confPath)
+	}
+	rest, ours := strings.CutPrefix(f.conf, string(plainConf("")))
+	if !ours {
+		return conffile.Forget(r.host, confPath)
+	}
+	original, err := conffile.Save(r.host, conffile.KeptPath(confPath))
+	if err != nil {
+		return err
+	}
+	recorded, err := r.read(UpstreamsPath)
+	if err != nil {
+		return err
+	}
+	var servers string
+	for server := range strings.FieldsSeq(recorded) {
+		servers += "nameserver " + server + "\n"
+	}
+	current := len(without(nameservers(servers), nameservers(string(original.Content)))) == 0
+	if kept && (original.Link != "" || current) {
+		return conffile.GiveBack(r.host, confPath)
+	}
+	return conffile.Rewrite(r.host, confPath, []byte(servers+rest))
+}
+
+// removeLines takes the stub out of the configuration of either resolvconf.
+func (r *resolver) removeLines(ctx context.Context, f facts) error {
+	var files []conffile.File
+	for _, edit := range []struct{ path, content, line string }{{headPath, f.head, headLine}, {settingsPath, f.settings, settingsLine}} {
+		if before, after, found := strings.Cut(edit.content, edit.line+"\n"); found {
+			files = append(files, conffile.File{Path: edit.path, Content: []byte(before + after)})
+		}
+	}
+	return conffile.NewSet(r.host, "leave-resolvconf", files...).Apply(func() error { return r.update(ctx) })
+}

@@ -1,0 +1,82 @@
+package sshd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+)
+
+// includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, and theirs stays.
+const includedPath = conffile.StateDir + "/sshd-included"
+
+func noteInclude(h *host.Host) error {
+	main, err := conffile.ReadOptional(h, mainPath, maxMain)
+	if err != nil || main == nil || included(string(main)) {
+		return err
+	}
+	return conffile.Apply(h, &conffile.File{Path: includedPath})
+}
+
+// keepOwnCertificates saves the host certificates of another authority before the first of the cluster replace them.
+func keepOwnCertificates(h *host.Host, keys []hostKey) (err error) {
+	for _, k := range keys {
+		if !conffile.Exists(h, issuedPath) && conffile.Exists(h, k.certPath()) {
+			err = errors.Join(err, conffile.Keep(h, k.certPath()))
+		}
+	}
+	return err
+}
+
+// leave removes the agent's settings and the cluster's certificates. Sessions survive.
+func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
+	c := &config{host: h}
+	files, err := unmanaged(h)
+	if err != nil {
+		return "", err
+	}
+	err = conffile.NewSet(h, "sshd", files...).Apply(func() error {
+		d, err := daemonOf(ctx, h)
+		if err != nil || !d.running && d.socket == "" {
+			return err
+		}
+		if err := cmp.Or(makeRunDir(h), c.test(ctx)); err != nil {
+			return err
+		}
+		return d.reload(ctx, h, true)
+	})
+	if err != nil {
+		return "", err
+	}
+	return "", errors.Join(conffile.RemoveAll(h, principalsDir), conffile.Remove(h, includedPath), conffile.Remove(h, issuedPath))
+}
+
+// unmanaged returns sshd's files without the agent's settings.
+func unmanaged(h *host.Host) ([]conffile.File, error) {
+	files := append(socketFiles(nil), conffile.File{Path: dropInPath, Absent: true}, conffile.File{Path: authoritiesPath, Absent: true})
+	in, keys, err := (&certificates{host: h}).present()
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range keys {
+		now, err := conffile.ReadOptional(h, k.certPath(), maxKey)
+		if err != nil {
+			return nil, err
+		}
+		if string(now) == in.Certs[k.line]+"\n" {
+			files = append(files, conffile.File{Path: k.certPath(), Absent: true, Keep: true})
+		}
+	}
+	now, err := conffile.ReadOptional(h, mainPath, maxMain)
+	block, rest := cutOSLogin(string(now))
+	rest, first := strings.CutPrefix(rest, includeLine+"\n")
+	if err != nil || !first || !conffile.Exists(h, includedPath) {
+		return files, err
+	}
+	main, err := conffile.Edited(h, mainPath, []byte(block+rest))
+	return append(files, main), err
+}

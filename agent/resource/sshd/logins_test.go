@@ -1,0 +1,51 @@
+package sshd
+
+import (
+	"cmp"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+func TestLostLogins(t *testing.T) {
+	const (
+		base      = "pubkeyauthentication yes\nusepam yes\nauthorizedkeysfile %h/keys\npermitrootlogin without-password\n"
+		keys      = base + "authenticationmethods any\n"
+		passwords = keys + "passwordauthentication yes\n"
+		two       = base + "authenticationmethods publickey,keyboard-interactive\n"
+		pam       = "kbdinteractiveauthentication yes\n"
+	)
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/etc/passwd", "root:x:0:0::/root:/bin/sh\nann:x:1:1::/ann:/bin/sh\nbob:x:2:2::/bob:/bin/sh\n")
+	hosttest.Write(t, h, "/etc/shadow", "root:$y$a:1\nann:$y$a:1\nbob:!:1\n")
+	hosttest.Write(t, h, "/etc/group", "staff:x:50:ann\n")
+	hosttest.Write(t, h, "/bob/keys", "ssh-ed25519 A\n")
+	logins, err := readLogins(&h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const ann, bob, out = "account ann can no longer log in with its password", "account bob can no longer log in with ", ", and is locked out"
+	for name, c := range map[string]struct {
+		before, after string
+		listed        *agentv1.User
+		want          string
+	}{
+		"passwords stay":     {keys + pam, passwords, nil, ""},
+		"passwords end":      {passwords, keys, nil, ann + out},
+		"the pool has a key": {passwords, keys, &agentv1.User{Name: "ann", SshKeys: []string{"k"}}, ann},
+		"denied before":      {passwords + "denyusers a*\n", keys, nil, ""},
+		"second factor":      {two + pam, two, nil, bob + "its keys" + out},
+		"other group":        {passwords, passwords + "allowgroups staff\n", nil, bob + "its keys" + out},
+		"removed":            {keys, keys, &agentv1.User{Name: "bob", Absent: true}, bob + "its keys" + out},
+		"exclusive keys":     {keys, keys, &agentv1.User{Name: "bob", SshKeys: []string{"k"}, ExclusiveKeys: new(true)}, bob + "keys that the pool does not list"},
+	} {
+		var got string
+		for _, l := range logins {
+			got += l.loss(&h, parseEffective(c.before), parseEffective(c.after), []*agentv1.User{cmp.Or(c.listed, &agentv1.User{})})
+		}
+		if got != c.want {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package sshd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/port"
+)
+
+// maxLogins bounds the accounts that sshd is asked about, twice each. Further ones are reported as unexamined.
+const maxLogins = 200
+
+// losses names the accounts that could no longer log in as they do now. sshd itself evaluates both configurations, with their Match blocks.
+func losses(ctx context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
+	now, err := conffile.ReadOptional(h, mainPath, maxMain)
+	if err != nil || now == nil || s.Pool.GetSsh() == nil {
+		return nil, err
+	}
+	then, err := newConfig(s, h).whole(string(now))
+	if err != nil {
+		return nil, err
+	}
+	logins, err := readLogins(h)
+	if err = cmp.Or(err, makeRunDir(h)); err != nil {
+		return nil, err
+	}
+	if len(logins) > maxLogins {
+		lost = append(lost, fmt.Sprintf("%d more accounts were not examined, and may lose their logins", len(logins)-maxLogins))
+	}
+	for _, l := range logins[:min(len(logins), maxLogins)] {
+		before, err := evaluate(ctx, s, h, string(now), l.Name)
+		if err != nil {
+			return nil, err
+		}
+		after, err := evaluate(ctx, s, h, then, l.Name)
+		if err != nil {
+			return nil, err
+		}
+		lost = append(lost, l.loss(h, before, after, s.Pool.GetUsers()))
+		lost = append(lost, foreignLosses(h, before, after)...)
+	}
+	for _, f := range s.Pool.GetFiles() {
+		if strings.HasPrefix(f.Path, mainPath) {
+			lost = append(lost, "the pool's file "+f.Path+" was not examined, and may end further logins")
+		}
+	}
+	slices.Sort(lost)
+	return slices.DeleteFunc(slices.Compact(lost), func(loss string) bool { return loss == "" }), nil
+}
+
+// whole returns one configuration that means what sshd would read with the drop-in in place.
+func (c *config) whole(main string) (string, error) {
+	own, err := c.render()
+	if err != nil {
+		return "", err
+	}
+	dir := path.Dir(dropInPath)
+	names, err := conffile.List(c.host, dir, "*.conf")
+	first, rest := cutOSLogin(withInclude(main))
+	for _, name := range names {
+		if name < path.Base(dropInPath) {
+			first += fmt.Sprintf("Include %q\n", dir+"/"+name)
+		}
+	}
+	return first + string(own) + rest, err
+}
+
+// evaluate returns the settings for a user who connects from outside. The address is one for documentation (RFC 5737).
+func evaluate(ctx context.Context, s *desired.State, h *host.Host, config, user string) (effective, error) {
+	connection := fmt.Sprintf("user=%s,host=client.invalid,addr=203.0.113.1,laddr=%s,lport=%d", user, s.Machine.GetAddress(), port.SSH)
+	out, err := command.Run(ctx, h, host.Command{
+		Path: "sshd", Args: []string{"-T", "-f", "/dev/stdin", "-C", connection}, Stdin: strings.NewReader(config), Timeout: testTimeout,
+	})
+	return parseEffective(string(out)), err
+}
+
+// foreignLosses names the logins that end without a local account to show it.
+func foreignLosses(h *host.Host, before, after effective) (lost []string) {
+	if was := before.value("trustedusercakeys"); was != "none" && was != after.value("trustedusercakeys") {
+		lost = append(lost, "certificates of the authorities in "+was+" can no longer log in")
+	}
+	switches, _ := conffile.ReadOptional(h, "/etc/nsswitch.conf", maxMain) // Without it, all accounts are local.
+	for _, source := range parseEffective(string(switches))["passwd:"] {
+		if slices.Contains([]string{"sss", "ldap", "winbind", "nis"}, source) && before.takesPasswords() && !after.takesPasswords() {
+			lost = append(lost, "accounts from "+source+", if any, can no longer log in with a password")
+		}
+	}
+	return lost
+}
