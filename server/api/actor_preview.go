@@ -29,7 +29,7 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 	}
 	r := plan.Request{Apply: p.Objects}
 	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only speak of the present.
-		r.Ask = s.desk.Check
+		r.Ask = s.inquire
 	}
 	planned, err := s.feasible(ctx, before, r)
 	if err != nil {

@@ -48,7 +48,11 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	if err != nil {
 		return nil, err
 	}
-	return &provisionrv1.AdoptMachineResponse{Command: adoption.command(), Machine: m}, nil
+	command := adoption.command()
+	if req.Audit {
+		command += " -s audit"
+	}
+	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m, Audit: req.Audit}, nil
 }
 
 // adoptable returns an error unless the machine is a static one that is waiting to join.

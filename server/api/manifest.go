@@ -53,7 +53,7 @@ func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot
 	if err := mayPlan(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
-	r.Ask = s.desk.Check
+	r.Ask = s.inquire
 	p, err := s.feasible(ctx, snapshot, r)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *manifestService) apply(ctx context.Context, req *provisionrv1.ApplyRequ
 	if err := mayApply(auth.CallerOf(ctx), req.Objects); err != nil {
 		return nil, err
 	}
-	r := plan.Request{Apply: req.Objects, Undo: undo, Origins: req.Origins, Ask: s.desk.Check}
+	r := plan.Request{Apply: req.Objects, Undo: undo, Origins: req.Origins, Ask: s.inquire}
 	p, err := plan.Make(ctx, s.request(ctx, snapshot, r))
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -131,6 +132,10 @@ func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p 
 		return
 	}
 	p.Checked = answer.GetPreview().GetChecked()
+	p.Losses = sentences(answer.GetPreview().GetLosses())
+	if len(p.Losses) > 0 && room.Add(-int64(len(strings.Join(p.Losses, "")))) < 0 {
+		p.Losses = []string{fmt.Sprintf("%d ports and logins are cut off: `provisionr-agent check` on the machine names them", len(p.Losses))}
+	}
 	p.Resources = resourcePlans(answer.GetPreview().GetDifferences(), room)
 }
 

@@ -20,36 +20,7 @@ import (
 // New returns the command `machine`.
 func New(o *session.Options) *cobra.Command {
 	return session.Group("machine", "Adopt, hold, reboot, replace or remove machines",
-		newAdopt(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
-}
-
-func newAdopt(o *session.Options) *cobra.Command {
-	var address string
-	cmd := &cobra.Command{
-		Use:   "adopt MACHINE --address ADDRESS",
-		Short: "Print the command that joins an existing machine to a pool",
-		Long: `Print the command that joins an existing machine to an empty slot of a pool with a static provider.
-
-Run the printed command on the machine, which needs systemd and curl. It downloads a script from a
-server, verified by its pinned key, and the script installs the agent. Keep the command secret: it
-contains a one-time token, and the first host to run it gets the slot.
-
-Until the machine has joined, you can run adopt again to print the same command.`,
-		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
-		ValidArgsFunction: object.CompleteNames(o, "machines"),
-		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()})
-			if err != nil {
-				return err
-			}
-			// The line is meant for a shell, so it is never coloured or truncated.
-			fmt.Fprintln(o.Streams.Out, r.GetCommand())
-			fmt.Fprintf(o.Streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), findings.Name(r.GetMachine()))
-			return nil
-		}),
-	}
-	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
-	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
+		newAdopt(o), newEnforce(o), newLeave(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
 }
 
 func newReboot(o *session.Options) *cobra.Command {

@@ -59,7 +59,7 @@ func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	on := render.Colours(w)
 	// Differences must be equal to the letter: an address or a name in them is what the reader checks.
 	groups := fold.Alike(machines, (*provisionrv1.MachinePlan).GetMachine, func(m *provisionrv1.MachinePlan) string {
-		return fmt.Sprintf("%s %d %x", m.Error, m.Checked, sha256.Sum256(fmt.Append(nil, m.Resources)))
+		return fmt.Sprintf("%s %d %x", m.Error, m.Checked, sha256.Sum256(fmt.Append(nil, m.Resources, m.Losses)))
 	}, render.Folds(len(machines), p.Full))
 	for _, g := range groups {
 		m := proto.CloneOf(g.Items[0])
@@ -73,6 +73,9 @@ func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 			continue
 		}
 		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("~ machine %s: %d of %s would change", render.Clean(m.Machine), len(m.Resources), render.Counted(int(m.Checked), "resource")), on))
+		for _, loss := range m.Losses {
+			fmt.Fprintln(w, render.Red.Paint("  ! if enforced: "+render.Clean(loss), on))
+		}
 		for _, r := range m.Resources {
 			fmt.Fprintf(w, "    %s\n", render.Clean(r.Resource))
 			if r.Interrupts != "" {

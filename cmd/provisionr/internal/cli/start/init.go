@@ -194,6 +194,7 @@ func printSteps(o *session.Options, file, manifest, kind string) {
 	fmt.Fprintf(w, "  provisionr plan -f %[1]s\n  provisionr apply -f %[1]s\n", text.ShellWord(file))
 	if kind == "static" {
 		fmt.Fprintln(w, "  provisionr machine adopt MACHINE --address ADDRESS   # for each machine, while apply waits")
+		fmt.Fprintln(w, "  provisionr machine enforce MACHINE                   # once it has joined")
 	}
 }
 

@@ -1,0 +1,157 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
+	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+func newAdopt(o *session.Options) *cobra.Command {
+	var address string
+	var audit bool
+	cmd := &cobra.Command{
+		Use:   "adopt MACHINE --address ADDRESS",
+		Short: "Print the command that joins an existing machine to a pool",
+		Long: `Print the command that joins an existing machine to an empty slot of a pool with a static provider.
+
+Run the printed command on the machine, which needs systemd and curl. It downloads a script from a
+server, verified by its pinned key, and the script installs the agent. Keep the command secret: it
+contains a one-time token, and the first host to run it gets the slot.
+
+Enforcing a pool can close ports and end logins. With --audit, the machine changes nothing until
+"provisionr machine enforce", which names those and asks. That is the default if you type this command
+for a pool that enforces, but not in scripts.
+
+Until the machine has joined, you can run adopt again to print the same command.`,
+		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+	}
+	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+		poolAudits, chosen := inAuditPool(ctx, c, args[0]), cmd.Flags().Changed("audit")
+		req := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, Audit: audit, RequestId: session.RequestID()}
+		if !chosen && !poolAudits {
+			req.Audit = session.Typed(o.Streams)
+		}
+		r, err := c.Machines.AdoptMachine(ctx, req)
+		if err != nil {
+			return err
+		}
+		if audit && !r.Audit {
+			return errs.New(errs.Unsupported, "cannot adopt with --audit: the server is older than this program").
+				WithHint("give the pool mode: audit instead, or upgrade the servers")
+		}
+		// The line is meant for a shell, so it is never coloured or truncated.
+		fmt.Fprintln(o.Streams.Out, r.GetCommand())
+		name := findings.Name(r.GetMachine())
+		fmt.Fprintf(o.Streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), name)
+		switch {
+		case r.Audit:
+			fmt.Fprintf(o.Streams.Err, "it changes nothing until `provisionr machine enforce %s`, which names the ports and logins that it would lose\n", name)
+		case poolAudits:
+			fmt.Fprintln(o.Streams.Err, "it changes nothing while its pool has mode: audit; `provisionr plan --machines` shows what enforcing would do")
+		case !chosen:
+			fmt.Fprintln(o.Streams.Err, "warning: the pool is enforced at once, which can close ports and end logins; for a machine in use, pass --audit")
+		}
+		return nil
+	})
+	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
+	cmd.Flags().BoolVar(&audit, "audit", false, "change nothing until \"machine enforce\"; --audit=false enforces at once")
+	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
+}
+
+// inAuditPool reports whether a machine's pool is known to be in audit mode.
+func inAuditPool(ctx context.Context, c *session.Client, name string) bool {
+	m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
+	if err != nil {
+		return false
+	}
+	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: m.GetSpec().GetPool()})
+	return err == nil && pool.GetSpec().GetMode() == "audit"
+}
+
+func newEnforce(o *session.Options) *cobra.Command {
+	var yes bool
+	var f render.Output
+	accepted := map[string][]string{}
+	cmd := &cobra.Command{
+		Use:   "enforce TARGET...",
+		Short: "Apply its pool to a machine that was adopted with --audit",
+		Long: `Apply its pool to a machine that was adopted with --audit.
+
+The command names the ports that would close and the accounts that could no longer log in, and asks.
+If the machine has more to lose by then, nothing changes. "provisionr plan --machines" shows all
+other differences.`,
+		Example:           `  provisionr machine enforce db-1`,
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: args[0], AcceptedLosses: accepted[args[0]]})
+			if err != nil {
+				return err
+			}
+			return f.Message(o.Streams.Out, r, func() {
+				fmt.Fprintf(o.Streams.Out, "%s now follows its pool: `provisionr describe machine %[1]s` shows how far it is\n", args[0])
+			})
+		}),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	f.Register(cmd, "text", "json", "yaml")
+	ask := func(ctx context.Context, c *session.Client, names []string) error {
+		var changes []*provisionrv1.Change
+		for _, name := range names {
+			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: name, DryRun: true})
+			if err != nil {
+				return err
+			}
+			accepted[name] = r.GetLosses()
+			changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: r.GetLosses()})
+		}
+		preview.Text{Full: true}.Losses(o.Streams.Err, changes)
+		return session.Confirm(ctx, o.Streams, yes, "enforce "+target.Describe(target.Machine, names)+"?")
+	}
+	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
+}
+
+func newLeave(o *session.Options) *cobra.Command {
+	var yes bool
+	var f render.Output
+	cmd := &cobra.Command{
+		Use:   "leave TARGET...",
+		Short: "Give an adopted machine its own settings back, and remove its agent",
+		Long: `Give an adopted machine its own name, resolver, firewall, sshd and time settings back, and remove its
+agent. Packages, services, accounts and data stay. Its slot then waits for another machine.
+
+The machine leaves at once, without draining. If it cannot reach a server, run
+"/usr/local/lib/provisionr/provisionr-agent leave" on it instead.`,
+		Example:           `  provisionr machine leave db-1`,
+		ValidArgsFunction: object.CompleteNames(o, "machines"),
+		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+			r, err := c.Machines.LeaveMachine(ctx, &provisionrv1.LeaveMachineRequest{Name: args[0], RequestId: session.RequestID()})
+			if err != nil {
+				return err
+			}
+			return f.Message(o.Streams.Out, r, func() {
+				for _, note := range r.GetNotes() {
+					fmt.Fprintln(o.Streams.Out, "note:", render.Clean(note))
+				}
+				fmt.Fprintf(o.Streams.Out, "%s has its own settings back, and is removing its agent\n", args[0])
+			})
+		}),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	f.Register(cmd, "text", "json", "yaml")
+	ask := func(ctx context.Context, _ *session.Client, names []string) error {
+		question := "let " + target.Describe(target.Machine, names) + " leave, and lose the cluster's firewall, names, VPN, SSH certificates and backups?"
+		return session.Confirm(ctx, o.Streams, yes, question)
+	}
+	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
+}
