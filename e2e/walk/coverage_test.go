@@ -29,7 +29,7 @@ var exempt = map[string][]string{
 	"it needs real servers, with Raft and keys": {
 		"CreateJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreSnapshot", "SetLogLevel",
 	},
-	"it needs a real agent":                                      {"AdoptMachine", "EnforceMachine", "LeaveMachine", "PoolSpec.keepHostname", "UpgradeAgents"},
+	"it needs a real agent":                                      {"AdoptMachine", "EnforceMachine", "LeaveMachine", "PoolSpec.keep_hostname", "UpgradeAgents"},
 	"it is resolved before a request is made":                    {"PoolSpec.extends"},
 	"the simulated cloud has no such images":                     {"Image.parameter", "Image.family", "Image.url", "Image.sha256"},
 	"it needs a network; the walk's demand comes from a command": {"Demand.url", "Demand.field", "Demand.secret", "Demand.user"},

@@ -424,3 +424,17 @@ metadata: {name: dumped-drill}
 spec:
   os: {distribution: debian, release: "12"}
   backups: {dump: a, load: b, appendOnly: true, drill: {of: dumped-1}}
+---
+apiVersion: provisionr/v1
+kind: Network
+metadata: {name: rack}
+spec: {provider: metal, cidr: 172.29.7.0/24}
+---
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: adopted}
+spec:
+  provider: metal
+  network: rack
+  os: {distribution: debian, release: "12"}
+  keepHostname: true
