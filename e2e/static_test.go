@@ -135,12 +135,27 @@ func (b *bare) sh(t *testing.T, line string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
+func (b *bare) must(t *testing.T, line string) string {
+	t.Helper()
+	out, err := b.sh(t, line)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return out
+}
+
+const (
+	installedAgent = "/usr/local/lib/provisionr/provisionr-agent"
+	findAgentFiles = "find /etc/ssh /etc/chrony /etc/systemd/resolved.conf.d /usr/local/lib /var/lib/provisionr* /etc/provisionr -name '*provisionr*' 2>/dev/null || true"
+)
+
 // TestStatic: a machine that exists joins by the line that is printed, is proven as any other, and is let go.
 func TestStatic(t *testing.T) {
 	t.Parallel()
 	b := newBare(t, "m-bareaaaaaaaaaaaa")
 	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
 	b.awaitBoot(t, d)
+	name := b.must(t, "hostname")
 	d.pv("apply", "-f", d.manifest(b.subnet.Fill(metal)), "--yes", "--no-wait")
 	var line string
 	d.eventually("the slot waits for its machine", time.Minute, func() (err error) {
@@ -184,6 +199,12 @@ func TestStatic(t *testing.T) {
 			}
 			return err
 		})
+	})
+	t.Run("it leaves without a server", func(t *testing.T) {
+		b.must(t, installedAgent+" leave --yes")
+		if got := b.must(t, "hostname; nft list tables; "+findAgentFiles); got != name {
+			t.Errorf("want only its name %s, got\n%s", name, got)
+		}
 	})
 	t.Run("the example", func(t *testing.T) {
 		network, own := "192.0.2.", string(b.subnet)+"."

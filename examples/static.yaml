@@ -2,6 +2,7 @@
 #
 #   provisionr apply -f examples/static.yaml --no-wait
 #   provisionr machine adopt db-1 --address 192.0.2.11     # prints one line to run on that machine
+#   provisionr machine enforce db-1                        # names the ports and logins that it loses, and asks
 apiVersion: provisionr/v1
 kind: Provider
 metadata: {name: metal}

@@ -39,7 +39,7 @@ var (
 func TestEveryCommandHasATest(t *testing.T) {
 	pages := []string{
 		"getting-started.md", "concepts.md", "changes.md", "operations.md", "providers.md", "extending.md", "production.md",
-		"troubleshooting.md",
+		"troubleshooting.md", "adopting.md",
 	}
 	source := testSource(t, "e2e") + testSource(t, "cmd/provisionr/internal/host")
 	var run []string

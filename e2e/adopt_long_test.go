@@ -1,0 +1,302 @@
+//go:build machine && long
+
+package e2e
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/ssh"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/e2e/support/doctest"
+)
+
+// livedIn is a machine with the history of testdata/adopt/history.sh.
+type livedIn struct {
+	*bare
+	logins map[string]ssh.AuthMethod
+}
+
+func moveIn(t *testing.T, b *bare) *livedIn {
+	_, private, _ := ed25519.GenerateKey(nil)
+	key, err := ssh.NewSignerFromKey(private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	password := rand.Text()
+	b.must(t, fmt.Sprintf("PROXY=%s ADDRESS=%s PASSWORD=%s KEY='%s'\n%s",
+		b.request.HttpProxy, b.address, password, ssh.MarshalAuthorizedKey(key.PublicKey()), read(t, "testdata/adopt/history.sh")))
+	return &livedIn{b, map[string]ssh.AuthMethod{"alice": ssh.Password(password), "bob": ssh.PublicKeys(key)}}
+}
+
+// reached returns the ports and the logins that work from outside.
+func (l *livedIn) reached() string {
+	var open []string
+	for _, number := range []string{"80", "6379", "8080", "9000"} {
+		if conn, err := net.DialTimeout("tcp", net.JoinHostPort(l.address, number), 2*time.Second); err == nil {
+			open = append(open, number)
+			conn.Close()
+		}
+	}
+	for _, user := range []string{"alice", "bob"} {
+		config := &ssh.ClientConfig{User: user, Auth: []ssh.AuthMethod{l.logins[user]}, HostKeyCallback: ssh.InsecureIgnoreHostKey(), Timeout: 2 * time.Second}
+		if client, err := ssh.Dial("tcp", net.JoinHostPort(l.address, "22"), config); err == nil {
+			open = append(open, user)
+			client.Close()
+		}
+	}
+	return strings.Join(open, " ")
+}
+
+const (
+	// showWorkload prints what no step may change: the processes, the data, and the rules of Docker, ufw and fail2ban.
+	showWorkload = `systemctl show -p MainPID nginx redis-server cron docker fail2ban; redis-cli get orders; iptables -S; iptables -t nat -S`
+	// showSettings prints the files, and the settings that are in force.
+	showSettings = `hostname; hostname -f; nft list tables; resolvectl dns; date +%Z
+		dirs="/etc /home /root /usr/local /var/spool /var/www /var/lib/redis"
+		find $dirs ! -type d -printf '%p %m %u:%g %l\n'; find $dirs -type f -exec sha256sum {} +`
+)
+
+// changedLines returns the lines that only one of two texts has.
+func changedLines(before, after string) (changed []string) {
+	was, is := strings.Split(before, "\n"), strings.Split(after, "\n")
+	for _, line := range slices.Concat(was, is) {
+		if !slices.Contains(was, line) || !slices.Contains(is, line) {
+			changed = append(changed, line)
+		}
+	}
+	return changed
+}
+
+// adopt runs the printed line on a machine, and waits until that has found a difference.
+func (b *bare) adopt(t *testing.T, d *dev, args ...string) {
+	t.Helper()
+	d.awaitOutput("curl", args...)
+	b.must(t, d.pv(args...))
+	d.awaitOutput("not changed in audit mode", "describe", "machine", args[2])
+}
+
+func (b *bare) awaitNoAgent(t *testing.T, d *dev) {
+	t.Helper()
+	d.eventually("the agent is gone", time.Minute, func() error {
+		_, err := b.sh(t, "test ! -e /etc/provisionr")
+		return err
+	})
+}
+
+// bareMetal is metal without packages and files, which would stay.
+func bareMetal(b *bare) string {
+	pool, _, _ := strings.Cut(b.subnet.Fill(metal), "  packages:")
+	return pool
+}
+
+func TestAdoptServerInUse(t *testing.T) {
+	t.Parallel()
+	b := prepareBare(t, "t-lived", "m-livedaaaaaaaaaaa")
+	b.boot(t, "#cloud-config\nlocale: false\n")
+	d := startDev(t, "--no-local", "--network-host", "rack="+b.subnet.Gateway())
+	b.awaitBoot(t, d)
+	l := moveIn(t, b)
+	const everything = "80 6379 8080 alice bob"
+	workload, settings := b.must(t, showWorkload), b.must(t, showSettings)
+	serves := func(step, want string) {
+		t.Helper()
+		d.eventually(step+": ports and logins are "+want, time.Minute, func() error {
+			if got := l.reached(); got != want {
+				return errors.New(got)
+			}
+			return nil
+		})
+		if changed := changedLines(workload, b.must(t, showWorkload)); changed != nil {
+			t.Fatalf("%s has changed %q", step, changed)
+		}
+	}
+	asBefore := func(step string, except ...string) {
+		t.Helper()
+		serves(step, everything)
+		for _, line := range changedLines(settings, b.must(t, showSettings)) {
+			if !slices.ContainsFunc(except, func(own string) bool { return strings.Contains(line, own) }) {
+				t.Errorf("%s has changed %s", step, line)
+			}
+		}
+	}
+	namesLosses := func(out string, err error) {
+		t.Helper()
+		out = fmt.Sprint(out, err)
+		for loss, want := range map[string]bool{
+			"port 6379/tcp (redis-server) is closed": true, "port 8080/tcp (docker-proxy) stays open": true,
+			"account alice can no longer log in with its password, and is locked out": true,
+			"port 80/": false, "port 22/": false, "account bob": false, "unknown": false,
+		} {
+			if err == nil || strings.Contains(out, loss) != want {
+				t.Fatalf("want a failure, and %q to be %v in\n%s", loss, want, out)
+			}
+		}
+	}
+	agentFiles := []string{"/etc/provisionr/", "/usr/local/lib/provisionr/", "/provisionr-agent.service", "/provisionr-bootstrap.service"}
+	pool := bareMetal(b) + "  timezone: Asia/Tokyo\n  firewall: {rules: [{name: web, ports: [\"80\", \"9000\"], from: [any]}]}\n"
+	serves("its history", everything)
+
+	d.pv("apply", "-f", d.manifest(pool+"  mode: audit\n"), "--yes", "--no-wait")
+	b.adopt(t, d, "machine", "adopt", "db-1", "--address", b.address)
+	namesLosses(d.try(doctest.Args(t, "adopting.md: plan")...))
+	namesLosses(b.sh(t, installedAgent+" check"))
+	namesLosses(d.try("apply", "-f", d.manifest(pool)))
+	saved := filepath.Join(d.dir, "enforce.plan")
+	namesLosses(d.try("plan", "-f", d.manifest(pool), "--out", saved))
+	b.must(t, "busybox httpd -p 9001")
+	if _, err := d.try("apply", saved); err == nil {
+		t.Fatal("a plan was applied that closes one more port than it named")
+	}
+	b.must(t, "kill $(ss -Hltnp sport 9001 | grep -oP 'pid=\\K[0-9]+')")
+	asBefore("auditing", agentFiles...)
+
+	d.pv("apply", saved, "--timeout", "3m")
+	serves("enforcing", "80 8080 bob")
+	b.must(t, `test "$(hostname) $(date +%Z)" = "db-1 JST"`)
+	b.must(t, "timeout 10 docker exec web /bin/busybox wget -O /dev/null http://172.17.0.1/")
+	b.must(t, "fail2ban-client set sshd banip "+b.subnet.Gateway())
+	d.eventually("fail2ban bans", time.Minute, func() error {
+		if got := l.reached(); got != "80 8080" {
+			return errors.New(got)
+		}
+		return nil
+	})
+	b.must(t, "fail2ban-client set sshd unbanip "+b.subnet.Gateway())
+
+	d.kill()
+	if out, err := b.sh(t, doctest.Line(t, "adopting.md: sudo")+" </dev/null"); err == nil || !strings.Contains(out, "nothing was changed") {
+		t.Fatalf("it left without an answer: %s", out)
+	}
+	b.must(t, "touch /etc/.hosts.J7VCAPZQ.tmp") // as a kill during a write leaves it
+	// Each attempt is killed a little later than the last.
+	t.Log("attempts to leave:", b.must(t, `n=0; while [ -e `+installedAgent+` ]; do
+		n=$((n+1)); [ $n -lt 300 ] || exit 1; timeout -s KILL $((n*20))e-3 `+installedAgent+` leave --yes; done >/dev/null 2>&1; echo $n`))
+	asBefore("leaving")
+
+	d.start()
+	d.pv(append(doctest.Args(t, "adopting.md: delete machine"), "--yes")...)
+	d.pv("apply", "-f", d.manifest(pool+"  keepHostname: true\n"), "--yes", "--no-wait")
+	b.adopt(t, d, doctest.Args(t, "adopting.md: machine adopt", "192.0.2.11", b.address)...)
+	enforce := doctest.Args(t, "adopting.md: machine enforce")
+	namesLosses(d.try(enforce...))
+	asBefore("adopting again", agentFiles...)
+	d.pv(append(enforce, "--yes")...)
+	d.waitReady("db", 1)
+	serves("enforcing again", "80 8080 bob")
+	b.must(t, `test "$(hostname) $(hostname -f)" = "shop shop.example.com" && grep -q www.example.com /etc/hosts`)
+
+	leave := append(doctest.Args(t, "adopting.md: machine leave"), "--yes")
+	b.must(t, "echo Nonsense yes >>/etc/ssh/sshd_config")
+	if _, err := d.try(leave...); err == nil || !strings.Contains(err.Error(), "cannot restore the sshd settings") {
+		t.Fatalf("with a configuration that sshd refuses: %v", err)
+	}
+	b.must(t, "sed -i /Nonsense/d /etc/ssh/sshd_config")
+	d.pv(leave...)
+	b.awaitNoAgent(t, d)
+	asBefore("leaving for the cluster")
+	d.awaitOutput("machine adopt db-1", "get", "machines")
+	d.script(t, "script -qec 'exec provisionr machine adopt db-1 --address "+b.address+"' /dev/null | grep -q 'sh -s audit'")
+}
+
+// TestAdoptOneByOne: a machine that audits outlasts its deadline, and does not keep a peer from being ready.
+func TestAdoptOneByOne(t *testing.T) {
+	t.Parallel()
+	first := prepareBare(t, "t-two", "m-firstaaaaaaaaaaa")
+	second := &bare{first.p, "m-secondaaaaaaaaaa", first.subnet, first.subnet.Address(21), proto.CloneOf(first.request)}
+	second.request.MachineId, second.request.Address = second.id, second.address
+	d := startDev(t, "--no-local", "--network-host", "rack="+first.subnet.Gateway())
+	pool := strings.Replace(bareMetal(first), "size: 1", "size: 2", 1) + `  safety: {convergeDeadline: 20s}
+  vpn: {name: mesh}
+  timers: [{name: tidy, schedule: "0 1 * * *", run: "true"}]
+  backups: {paths: [/srv], repository: /var/tmp/repository, secret: restic}
+`
+	d.script(t, "echo password | provisionr secret set restic -")
+	d.pv("apply", "-f", d.manifest("apiVersion: provisionr/v1\nkind: Vpn\nmetadata: {name: mesh}\nspec: {cidr: 10.99.0.0/24}\n"), "--yes")
+	d.pv("apply", "-f", d.manifest(pool+"  mode: audit\n"), "--yes", "--no-wait")
+	for _, b := range []*bare{first, second} {
+		b.boot(t, "#cloud-config\nlocale: false\n")
+		b.awaitBoot(t, d)
+	}
+	// The first has a plain resolv.conf, and Debian's usual time daemon.
+	first.must(t, "set -e; apt='apt-get -qq -o Acquire::http::Proxy="+first.request.HttpProxy+`'; $apt update; $apt install --purge systemd-timesyncd
+		echo NTP=`+first.subnet.Gateway()+` >>/etc/systemd/timesyncd.conf
+		cp --remove-destination /run/systemd/resolve/resolv.conf /etc/resolv.conf; systemctl disable --now systemd-resolved`)
+	resolver := first.must(t, "cat /etc/resolv.conf")
+	first.adopt(t, d, "machine", "adopt", "db-1", "--address", first.address)
+	second.adopt(t, d, "machine", "adopt", "db-2", "--address", second.address)
+	awaitPhases := func(want string) {
+		t.Helper()
+		d.eventually("the machines are "+want, 3*time.Minute, func() error {
+			if all := d.bySlot("db"); phaseOf(all["db-1"])+" "+phaseOf(all["db-2"]) != want {
+				return fmt.Errorf("%+v", all)
+			}
+			return nil
+		})
+	}
+	awaitPhases("degraded degraded")
+	d.pv("apply", "-f", d.manifest(pool), "--yes", "--timeout", "4m")
+
+	d.pv("machine", "leave", "db-1", "db-2", "--yes")
+	first.awaitNoAgent(t, d)
+	second.awaitNoAgent(t, d)
+	if got := first.must(t, "cat /etc/resolv.conf"); got != resolver {
+		t.Errorf("its resolver is\n%s\nwant\n%s", got, resolver)
+	}
+	first.must(t, "systemctl start timer-tidy.service && ! ip link show pvn0 && ! systemctl list-unit-files | grep provisionr")
+	first.must(t, "chronyd -p | grep 'server "+first.subnet.Gateway()+" iburst prefer'")
+
+	first.adopt(t, d, "machine", "adopt", "db-1", "--address", first.address, "--audit")
+	second.adopt(t, d, "machine", "adopt", "db-2", "--address", second.address, "--audit")
+	awaitPhases("degraded degraded")
+	d.pv("machine", "enforce", "db-1", "--yes")
+	awaitPhases("ready degraded")
+}
+
+// TestAdoptedByRelease: a machine that version 0.3.0 adopted and renamed can leave once its agent is upgraded.
+func TestAdoptedByRelease(t *testing.T) {
+	t.Parallel()
+	b := prepareBare(t, "t-former", "m-formeraaaaaaaaaa")
+	b.boot(t, "#cloud-config\nlocale: false\n")
+	d := newDev(t)
+	d.server = binary("released/0.3.0/provisionr")
+	d.args = append([]string{"dev", "--no-local", "--network-host", "rack=" + b.subnet.Gateway(), "--dns-port", fmt.Sprint(d.dnsPort(1))}, d.own()...)
+	t.Cleanup(d.down)
+	d.start()
+	b.awaitBoot(t, d)
+	b.must(t, "hostname shop; hostname >/etc/hostname; echo 127.0.1.1 shop >/etc/hosts; mkdir /var/www /var/lib/redis")
+	settings := b.must(t, showSettings)
+	d.pv("apply", "-f", d.manifest(bareMetal(b)), "--yes", "--no-wait")
+	d.awaitOutput("curl", "machine", "adopt", "db-1", "--address", b.address)
+	b.must(t, d.pv("machine", "adopt", "db-1"))
+	d.waitReady("db", 1)
+
+	d.kill()
+	d.server = ""
+	d.start()
+	d.awaitOutput("db-1", "exec", "db-1", "--", "hostname")
+	if _, err := d.try("machine", "leave", "db-1", "--yes"); err == nil || !strings.Contains(err.Error(), "too old") {
+		t.Fatalf("with the old agent: %v", err)
+	}
+	d.pv("apply", "-f", d.manifest(bareMetal(b)+"  mode: audit\n"), "--yes")
+	if out, _ := d.try("plan", "-f", d.manifest(bareMetal(b))); !strings.Contains(out, "which ones is unknown, because the agent is too old") {
+		t.Errorf("the plan to enforce is\n%s", out)
+	}
+	d.pv("agents", "upgrade", "pool/db")
+	if out := d.pv("machine", "leave", "db-1", "--yes"); !strings.Contains(out, "shop was taken from the former /etc/hosts") {
+		t.Errorf("it does not say that the name is a guess: %s", out)
+	}
+	b.awaitNoAgent(t, d)
+	if changed := changedLines(settings, b.must(t, showSettings)); changed != nil {
+		t.Errorf("these have changed: %q", changed)
+	}
+}
