@@ -73,11 +73,7 @@ func (r *rack) list(oldnew ...string) {
 
 func (r *rack) on(n int, line string) string {
 	r.t.Helper()
-	out, err := r.hosts[n].sh(r.t, line)
-	if err != nil {
-		r.t.Fatalf("host %d: %v\n%s", n, err, out)
-	}
-	return out
+	return r.hosts[n].must(r.t, line)
 }
 
 const (

@@ -57,6 +57,7 @@ func TestProduction(t *testing.T) {
 	).Replace(codeBlock.FindAllStringSubmatch(doctest.Page(t, "production.md"), -1)[1][2]))
 	s.here(doctest.Line(t, "production.md: apply"))
 	s.on(machine, s.pv(doctest.Args(t, "production.md: machine adopt", "192.0.2.11", machine.address)...))
+	s.awaitOutput("follows its pool", append(doctest.Args(t, "production.md: machine enforce"), "--yes")...)
 	s.here(doctest.Line(t, "production.md: wait"))
 	s.here(doctest.Line(t, "production.md: verify"))
 	s.here(doctest.Line(t, "production.md: explain"))

@@ -109,7 +109,7 @@ func (d *deployment) checkNoMachines(ctx context.Context) error {
 	out, err := d.hosts.ask(ctx, "get", "machines", "-o", "name")
 	if names := strings.Fields(out); err == nil && len(names) > 0 {
 		return errs.New(errs.Conflict, "pools still have %s: %s", render.Counted(len(names), "machine"), text.Few(names)).
-			WithHint("nothing would manage them; first run `provisionr delete pool NAME --wait` for each pool")
+			WithHint("nothing would manage them; first run `provisionr machine leave` for adopted ones, and `provisionr delete pool NAME --wait`")
 	}
 	return err
 }
