@@ -77,6 +77,9 @@ func (d *deployment) open(ctx context.Context) error {
 			return err
 		}
 	}
+	if _, err := os.Stat(d.sshConfig); d.sshConfig != "" && err != nil {
+		return errs.New(errs.NotFound, "cannot use sshConfig of %s: %w", d.path, err).WithHint("give a path that is absolute, or relative to that file")
+	}
 	// On macOS, $TMPDIR is too long for the path of a socket.
 	if d.scratch, err = os.MkdirTemp("/tmp", "provisionr-ssh-"); err != nil {
 		return err

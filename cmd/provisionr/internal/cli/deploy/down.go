@@ -47,7 +47,7 @@ func (d *deployment) down(ctx context.Context) error {
 			})(ctx)
 		}})
 	}
-	for _, h := range d.hosts {
+	for _, h := range d.hosts.where((*host).installed) {
 		steps = append(steps, step{fmt.Sprintf("stop and remove the server on %s, and set its data aside", h.destination), func(ctx context.Context) error {
 			out, err := h.shell.run(ctx, "uninstall", h.program)
 			remains := strings.Fields(out)
@@ -63,8 +63,13 @@ func (d *deployment) down(ctx context.Context) error {
 	if err := d.carryOut(ctx, steps...); err != nil {
 		return err
 	}
-	d.say("no listed host runs a server. The data that remains and any backups hold the cluster's keys: delete them when you are sure")
+	d.say("no listed host runs a server. The data there, on the hosts of removed servers and in backups holds the cluster's keys: delete them when you are sure")
 	return nil
+}
+
+// installed reports whether the host has a server's data, or anything that `cluster up` puts there.
+func (h *host) installed() bool {
+	return h.identity.Cluster != "" || h.dropIn != "" || len(h.releases) > 0
 }
 
 // answers reports whether the cluster has a leader.
@@ -108,7 +113,7 @@ func (d *deployment) listRemains(ctx context.Context) error {
 func (d *deployment) checkNoMachines(ctx context.Context) error {
 	out, err := d.hosts.ask(ctx, "get", "machines", "-o", "name")
 	if names := strings.Fields(out); err == nil && len(names) > 0 {
-		return errs.New(errs.Conflict, "pools still have %s: %s", render.Counted(len(names), "machine"), text.Few(names)).
+		return errs.New(errs.Conflict, "pools still have %s, running or awaited: %s", render.Counted(len(names), "machine"), text.Few(names)).
 			WithHint("nothing would manage them; first run `provisionr machine leave` for adopted ones, and `provisionr delete pool NAME --wait`")
 	}
 	return err

@@ -133,6 +133,9 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 		}
 		steps = append(steps, install)
 	}
+	if len(d.hosts) == 1 && len(members) > 1 {
+		d.say("with one server, the cluster no longer survives the loss of a host")
+	}
 	steps = append(steps, d.planMembers(members, services)...)
 	for _, h := range d.hosts.serving().where(func(h *host) bool { return h.runsWith("bootstrap") == "true" }) {
 		steps = append(steps, step{fmt.Sprintf("take --bootstrap from %s, which would create a cluster on an empty disk", h.name), func(ctx context.Context) error {
@@ -237,7 +240,7 @@ func (d *deployment) join(h *host, s service) step {
 
 // remove leaves it to the cluster to refuse a removal that would cost the majority, or machines.
 func (d *deployment) remove(m member) step {
-	what := fmt.Sprintf("remove the server %s at %s for good (%s)", m.name, m.api, cmp.Or(m.trouble, "it stops, and its files stay"))
+	what := fmt.Sprintf("remove the server %s at %s for good (%s)", m.name, m.api, cmp.Or(m.trouble, "it stops")+", and its files stay")
 	return step{what, func(ctx context.Context) error {
 		_, err := d.hosts.ask(ctx, "cluster", "remove", m.name, "--yes")
 		return err
