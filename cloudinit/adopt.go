@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 //go:embed adopt.sh
@@ -31,6 +32,7 @@ func Adopt(s Seed) ([]byte, error) {
 	b.WriteString("#!/bin/sh\n# Has this machine join cluster " + s.ClusterID + " as " + s.FQDN + ".\n")
 	b.WriteString("machine_id='" + s.MachineID + "'\nfqdn='" + s.FQDN + "'\n")
 	b.WriteString("architectures='" + strings.Join(slices.Sorted(maps.Keys(s.AgentSHA256)), " ") + "'\n")
+	b.WriteString("address=" + text.ShellQuote(s.Address) + "\n")
 	b.WriteString(adoptScript)
 	b.WriteString("files() {\n")
 	for _, f := range files {

@@ -33,6 +33,9 @@ put() {
 
 adopt() {
 	check
+	if [ -n "$address" ] && own=$(ip -o address show to "$address" 2>/dev/null) && [ -z "$own" ]; then
+		echo "provisionr: warning: this host does not have address $address; unless it is behind NAT, it is the wrong one: run provisionr machine leave ${fqdn%%.*}" >&2
+	fi
 	[ -z "$mode" ] || put /etc/provisionr/audit 0600 </dev/null
 	files
 	systemctl daemon-reload

@@ -95,6 +95,14 @@ func TestAdoptInstallsTheAgent(t *testing.T) {
 		t.Errorf("systemctl was called with %q, %v", log, err)
 	}
 
+	for address, want := range map[string]bool{"127.0.0.1": false, "203.0.113.77": true} {
+		s.Address = address
+		script, _ := cloudinit.Adopt(s)
+		if out, err := adopt(t, root, script); err != nil || strings.Contains(out, "does not have address "+address) != want {
+			t.Errorf("as %s: %v\n%s", address, err, out)
+		}
+	}
+
 	s.MachineID = "m-another-machine"
 	other, err := cloudinit.Adopt(s)
 	if err != nil {

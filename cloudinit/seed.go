@@ -30,6 +30,8 @@ type Seed struct {
 	AgentSHA256 map[string]string
 	// Bake has the machine bake an image instead of joining.
 	Bake bool
+	// Address, if set, makes the script of [Adopt] warn on a host that lacks it.
+	Address string
 }
 
 var (

@@ -55,5 +55,6 @@ func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	adoption.Seed.Address = m.GetStatus().GetAddress()
 	return cloudinit.Adopt(adoption.Seed)
 }

@@ -8,7 +8,7 @@ import (
 // Kind registers the package with the agent.
 var Kind = resource.Kind{
 	Name: "network", Field: "networking", BeforeServices: true,
-	New: New, Validate: validate, Proofs: proofs,
+	New: New, Losses: losses, Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {

@@ -30,6 +30,16 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{&network{host: h, address: s.Machine.GetAddress(), want: want, pool: starts.Of(s, h), broken: err}}
 }
 
+// losses warns of a host that may have been adopted by mistake. One behind NAT lacks its address too, so this is no error.
+func losses(_ context.Context, s *desired.State, _ *host.Host) ([]string, error) {
+	address := s.Machine.GetAddress()
+	own, err := rtnl.Addresses()
+	if err != nil || address == "" || slices.ContainsFunc(own, func(a rtnl.Address) bool { return a.Prefix.Addr().String() == address }) {
+		return nil, err
+	}
+	return []string{"this host does not have address " + address + ": unless it is behind NAT, the wrong host is changed"}, nil
+}
+
 type network struct {
 	host *host.Host
 	// address identifies the machine's primary interface.
