@@ -168,7 +168,7 @@ func TestStatic(t *testing.T) {
 	if out, err := b.sh(t, strings.Replace(line, "sha256//", "sha256//AAAA", 1)); err == nil && !strings.Contains(out, "curl") {
 		t.Errorf("a server with another key was trusted: %s", out)
 	}
-	if out, err := b.sh(t, line); err != nil || !strings.Contains(out, "this machine joins as db-1.") {
+	if out, err := b.sh(t, line); err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
 		t.Fatalf("%v\n%s\n%s", err, line, out)
 	}
 	d.waitReady("db", 1)
@@ -188,6 +188,12 @@ func TestStatic(t *testing.T) {
 		}
 	})
 	t.Run("a machine that is let go runs on", func(t *testing.T) {
+		for _, command := range []string{"delete pool db", "delete machine db-1", "machine remove db-1", "machine replace db-1"} {
+			out, err := d.try(strings.Fields(command)...)
+			if out = fmt.Sprint(out, err); !strings.Contains(out, "keeps running") || strings.Contains(out, "kept disks") {
+				t.Errorf("%s: %s", command, out)
+			}
+		}
 		d.pv("delete", "pool", "db", "--yes", "--wait")
 		if out, err := b.sh(t, "systemctl is-active systemd-logind"); err != nil {
 			t.Errorf("it is %s: %v", out, err)

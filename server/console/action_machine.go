@@ -46,6 +46,9 @@ func proposeReplace(ctx context.Context, r *request) (*proposal, error) {
 	if slices.ContainsFunc(m.GetSpec().GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
 		loss += ", except for its kept disks"
 	}
+	if p, _ := r.infra.GetProvider(ctx, &provisionrv1.GetObjectRequest{Name: m.GetSpec().GetProvider()}); p.GetSpec().GetStatic() != nil {
+		loss = findings.KeepsRunning
+	}
 	form.Losses, form.Fields = []string{loss}, reasonField()
 	form.Effects = append(form.Effects,
 		"the replacement waits until the pool's safety limits allow it",

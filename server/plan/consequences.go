@@ -42,9 +42,9 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 				r.loseMachine(MachineReplaced, o.machine)
 			}
 			lost.add("machine %s is replaced, with %s: %s", o.slot, o.Loss(), o.Differs)
-			if !o.Misplaced {
+			if !o.Misplaced && !o.Adopted {
 				replaced++
-			} else if o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
+			} else if o.Misplaced && o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
 				r.describeMove(then, o, said.of(o.slot), c)
 			}
 		case respecified:
@@ -62,7 +62,10 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		}
 		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
 			r.deleteMachine(o.machine, c)
-			deleted++
+			turnover = true
+			if !o.Adopted {
+				deleted++
+			}
 		}
 		heir := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
 		if heir == nil || leaving(heir) {
@@ -116,7 +119,7 @@ func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Ch
 		c.Warnings = append(c.Warnings, lint.InContainer(after.GetSpec())...)
 	}
 	c.Warnings = append(c.Warnings, meshLimitWarnings(future, after.GetSpec().GetVpn().GetName())...)
-	return turnover || deleted > 0
+	return turnover
 }
 
 // leaving reports whether a machine goes whatever its pool's spec becomes.

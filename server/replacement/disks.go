@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -59,6 +60,9 @@ func (r Replacement) sparesAny() bool {
 
 // Loss names the disks that are deleted with the machine.
 func (r Replacement) Loss() string {
+	if r.Adopted {
+		return "none of its disks (" + findings.KeepsRunning + ")"
+	}
 	if r.sparesAny() {
 		return "all but its kept disks"
 	}
@@ -104,6 +108,7 @@ func Copies(s *state.Snapshot, from, to *provisionrv1.MachineSpec) bool {
 
 func (d *decision) decideDisks() {
 	made, data := d.Old.GetSpec(), Data(d.s, d.name)
+	d.Adopted = d.s.Provider(made.GetProvider()).GetSpec().GetStatic() != nil
 	if isForeseen(d.Old) {
 		data = dataAfter(d.s, data, d.Old)
 	}

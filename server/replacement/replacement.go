@@ -47,6 +47,8 @@ type Replacement struct {
 	// Exclusive means that the next machine needs this one's kept disks, their data, or its reserved address.
 	Exclusive bool
 
+	// Adopted means that no provider can delete the machine or its disks.
+	Adopted bool
 	// Disks are all that the slot has, and From is the provider of the kept ones.
 	Disks []Disk
 	From  string

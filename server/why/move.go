@@ -29,6 +29,9 @@ func replacingCosts(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	if r.Recovers {
 		return "replaces it, and " + insteadOfRecovery(snapshot, m)
 	}
+	if r.Adopted {
+		return "frees its slot; " + findings.KeepsRunning
+	}
 	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
 }
 

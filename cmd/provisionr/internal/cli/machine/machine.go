@@ -92,6 +92,9 @@ Follow it with "provisionr rollout status".`,
 			preview.Backups(ctx, c, o.Streams.Err, names)
 		}
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
+		if !yes && !cancel && preview.Adopted(ctx, c, o.Streams.Err, names) {
+			question = "replace " + target.Describe(target.Machine, names) + "?"
+		}
 		return session.Confirm(ctx, o.Streams, yes || cancel, question)
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)

@@ -223,6 +223,9 @@ func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error
 		var err error
 		preview.Backups(ctx, c, d.streams.Err, namesOf([]doomed{item}, "machine"))
 		question := fmt.Sprintf(deletables[rank(item.kind)].question, item.name)
+		if item.kind == "machine" && preview.Adopted(ctx, c, d.streams.Err, []string{item.name}) {
+			question = "delete machine " + item.name + " from the cluster at once?"
+		}
 		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
 			return err
 		}
@@ -246,6 +249,9 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 	}
 	for _, k := range deletables {
 		if names := namesOf(all, k.kind); len(names) > 0 {
+			if k.kind == "machine" && preview.Adopted(ctx, c, d.streams.Err, names) {
+				k.loss = "at once"
+			}
 			fmt.Fprintln(d.streams.Err, strings.TrimSuffix("delete "+target.Describe(target.Kind(k.kind), names)+", "+k.loss, ", "))
 		}
 	}

@@ -117,6 +117,9 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, te
 		return err
 	}
 	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, render.Counted(int(from-size), "machine"))
+	if plan != nil && preview.Static(ctx, c, pool.GetSpec().GetProvider()) {
+		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", name, from, size)
+	}
 	if err := session.Confirm(ctx, s, false, question); err != nil {
 		return err
 	}
