@@ -60,8 +60,19 @@ func audited(s *desired.State, h *host.Host) *desired.State {
 	}
 	own := *s
 	own.Pool = proto.CloneOf(s.Pool)
-	own.Pool.Audit = true
+	own.Pool.Audit, own.OwnAudit = true, !s.Pool.GetAudit()
 	return &own
+}
+
+// auditSubject is findings.AuditSubject, by which servers know this failure.
+const auditSubject = "audit"
+
+// auditFailure says why a machine in its own audit mode does not converge. It has no kind, so no generation is blamed for it.
+func auditFailure(s *desired.State) *agentv1.Failure {
+	return &agentv1.Failure{
+		Subject: auditSubject, Cause: "it only audits, until `provisionr machine enforce " + s.Machine.GetName() + "`",
+		Next: "what differs from its pool is not changed in audit mode", Command: "provisionr plan --machines",
+	}
 }
 
 // setAudit puts the machine itself into audit mode or ends that, and plans again.

@@ -61,6 +61,9 @@ func (r *reporter) applying(resource string) {
 			return // the Apply finished as the timer fired
 		}
 		next := proto.CloneOf(r.status)
+		if next.Failure.GetSubject() == auditSubject {
+			next.Failure = nil
+		}
 		if retry := next.Failure.GetSubject() == resource; !retry {
 			next.Converged, next.Failed, next.Message = false, false, "changing "+resource
 		}
@@ -82,7 +85,8 @@ func (r *reporter) done(report converge.Report) {
 	defer r.mu.Unlock()
 	r.stopBusy()
 	next := &agentv1.Report{AgentVersion: r.version, Converged: true, ProvenHash: r.status.ProvenHash}
-	if s, ok := report.Epoch.(*desired.State); ok {
+	s, ok := report.Epoch.(*desired.State)
+	if ok {
 		next.DesiredHash, next.PoolGeneration = s.Hash, s.PoolGeneration
 	}
 	if startsServices(report) {
@@ -97,6 +101,9 @@ func (r *reporter) done(report converge.Report) {
 		next.Converged, next.Failed, next.Message = false, true, clip(next.Failure.Cause+" ("+next.Failure.Subject+")")
 	} else if err := report.Run.Failed(); err != nil {
 		next.Converged, next.Message = false, clip(err.Error()) // an audit, a hold, or a wait for another machine
+		if ok && s.OwnAudit {
+			next.Failure = auditFailure(s)
+		}
 	} else if report.Run.Err() != nil && report.Run.Held {
 		next.Converged, next.Message = false, "changes wait for the end of the hold"
 	} else if report.Run.Err() != nil {

@@ -135,7 +135,7 @@ func TestAdoptServerInUse(t *testing.T) {
 		for loss, want := range map[string]bool{
 			"port 6379/tcp (redis-server) is closed": true, "port 8080/tcp (docker-proxy) stays open": true,
 			"account alice can no longer log in with its password, and is locked out": true,
-			"port 80/": false, "port 22/": false, "account bob": false, "unknown": false,
+			"port 80/": false, "port 22/": false, "account bob": false, "unknown": false, "does not have address": false,
 		} {
 			if err == nil || strings.Contains(out, loss) != want {
 				t.Fatalf("want a failure, and %q to be %v in\n%s", loss, want, out)
@@ -185,8 +185,17 @@ func TestAdoptServerInUse(t *testing.T) {
 
 	d.start()
 	d.pv(append(doctest.Args(t, "adopting.md: delete machine"), "--yes")...)
-	d.pv("apply", "-f", d.manifest(pool+"  keepHostname: true\n"), "--yes", "--no-wait")
+	d.pv("apply", "-f", d.manifest(pool), "--yes", "--no-wait")
 	b.adopt(t, d, doctest.Args(t, "adopting.md: machine adopt", "192.0.2.11", b.address)...)
+	d.awaitOutput("only audits", "get", "machines")
+	change := []string{"apply", "-f", d.manifest(pool + "  keepHostname: true\n"), "--yes", "--timeout", "5s"}
+	for _, args := range [][]string{{"status"}, {"why", "db-1"}, change} {
+		out, err := d.try(args...)
+		out = fmt.Sprint(out, err)
+		if !strings.Contains(out, "only audits") || !strings.Contains(out, "plan --machines") || !strings.Contains(out, "machine enforce db-1") {
+			t.Errorf("%s does not name the next steps: %s", args[0], out)
+		}
+	}
 	enforce := doctest.Args(t, "adopting.md: machine enforce")
 	namesLosses(d.try(enforce...))
 	asBefore("adopting again", agentFiles...)
@@ -260,6 +269,16 @@ func TestAdoptOneByOne(t *testing.T) {
 	awaitPhases("degraded degraded")
 	d.pv("machine", "enforce", "db-1", "--yes")
 	awaitPhases("ready degraded")
+
+	d.pv("rollout", "pause", "db")
+	d.pv("apply", "-f", d.manifest(pool+"  timezone: Asia/Tokyo\n"), "--yes", "--no-wait")
+	if _, err := d.try("machine", "enforce", "db-2", "--yes"); err == nil || !strings.Contains(err.Error(), "has not reached it") {
+		t.Fatalf("it enforces an outdated generation: %v", err)
+	}
+	d.pv("rollout", "resume", "db")
+	d.awaitOutput("now follows", "machine", "enforce", "db-2", "--yes")
+	awaitPhases("ready ready")
+	second.must(t, "date +%Z | grep JST")
 }
 
 // TestAdoptedByRelease: a machine that version 0.3.0 adopted and renamed can leave once its agent is upgraded.

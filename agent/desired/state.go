@@ -25,6 +25,8 @@ type State struct {
 	PoolGeneration uint64
 	// Wait means that the machine has no turn, so its services must not be interrupted. Neither hash covers it.
 	Wait bool
+	// OwnAudit means that Pool.Audit is set only because the machine waits for `machine enforce`.
+	OwnAudit bool
 	// Hold, if set, suspends repairs until its time is up. Neither hash covers it.
 	Hold    *agentv1.Hold
 	Machine *agentv1.MachineComponent

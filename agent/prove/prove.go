@@ -141,8 +141,10 @@ func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
 			default:
 				v = q.Observe(round)
 			}
-			if s.Pool.GetAudit() {
-				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the pool is in audit mode: repair it by hand, or set mode: enforce; after adopt --audit, run machine enforce")
+			if s.OwnAudit {
+				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the machine only audits: run `provisionr machine enforce "+s.Machine.GetName()+"`")
+			} else if s.Pool.GetAudit() {
+				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the pool is in audit mode: repair it by hand, or set mode: enforce")
 			}
 			return v
 		})

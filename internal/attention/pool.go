@@ -102,6 +102,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "unreachable", "does not answer", s.GetReason()
 	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:
 		// It has until the deadline of its turn.
+	case findings.Audits(s.GetFailure()):
+		return "waiting", "only audits", ""
 	case s.GetAgent().GetFailed():
 		return "failing", "cannot converge", s.GetAgent().GetMessage()
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/fold"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -45,8 +46,13 @@ func (s *machineService) EnforceMachine(ctx context.Context, req *provisionrv1.E
 		return nil, err
 	}
 	slot, pool := m.GetSpec().GetSlot(), m.GetSpec().GetPool()
-	if s.State.Read().Pool(pool).GetSpec().GetMode() == "audit" {
+	p := s.State.Read().Pool(pool)
+	if p.GetSpec().GetMode() == "audit" {
 		return nil, errs.New(errs.Conflict, "cannot enforce %s: its pool is in audit mode", slot).WithHint("apply pool %s with mode: enforce", pool)
+	}
+	if newest := p.GetMetadata().GetGeneration(); findings.Audits(m.GetStatus().GetFailure()) && state.Wanted(p, m) < newest {
+		return nil, errs.New(errs.Unavailable, "cannot enforce %s yet: generation %d of its pool has not reached it", slot, newest).
+			WithHint("try again; `provisionr rollout status %s` shows what the change waits for", pool)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
 	defer cancel()

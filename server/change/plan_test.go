@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/change"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -83,6 +84,12 @@ func TestPlan(t *testing.T) {
 	}{
 		{name: "one machine tries it", want: "release m-1"},
 		{name: "the others wait for it", change: func(p *change.Pool) { released(p, 0) }},
+		{name: "one that audits holds up no wave", want: "release", change: func(p *change.Pool) {
+			proven(p, 0)
+			released(p, 1)
+			s := &p.Slots[1]
+			s.Served, s.Ready, s.AtRest, s.Failure = false, false, false, &provisionrv1.Failure{Subject: findings.AuditSubject}
+		}},
 		{name: "then all get it", want: "release", change: func(p *change.Pool) { proven(p, 0) }},
 		{name: "where nothing serves all get it", want: "release", change: func(p *change.Pool) {
 			for i := range p.Slots {

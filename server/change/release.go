@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/findings"
 	"github.com/provisionr/provisionr/internal/waveplan"
 )
 
@@ -18,6 +19,9 @@ func (w *planner) release() {
 	var has, others []Slot
 	serving := false
 	for _, s := range w.Slots {
+		if findings.Audits(s.Failure) {
+			continue // It would hold up its wave for ever. It gets the generation with the last one.
+		}
 		serving = serving || s.Served
 		if s.Wanted == w.Generation {
 			has = append(has, s)

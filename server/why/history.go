@@ -35,7 +35,11 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 			"the machine was created for generation %d of pool %s; its earliest events have expired", m.GetSpec().GetPoolGeneration(), m.GetSpec().GetPool())})
 	}
 	for _, e := range own {
-		steps = append(steps, eventStep(e, stageOf(e.GetReason()), e.GetMessage()))
+		message := e.GetMessage()
+		if e.GetReason() == "AuditDifference" && e.GetSubject() != "" {
+			message = e.GetSubject() + " differs from its desired state, and was left unchanged" // Without the diff.
+		}
+		steps = append(steps, eventStep(e, stageOf(e.GetReason()), message))
 	}
 	for _, more := range slices.Concat(generations(s, m, requests), launch(m), tasks(s, m)) {
 		at := slices.IndexFunc(steps, func(other *step) bool {

@@ -155,6 +155,8 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason, out.Since, out.Deadline = machineHeld, findings.Held(slot.Hold), slot.Hold.GetSince(), nil
 	case slot.Hold != nil:
 		out.State, out.Reason, out.Since, out.Deadline = machineTurn, findings.Held(slot.Hold), slot.Turn.GetSince(), nil
+	case findings.Audits(slot.Failure):
+		out.State, out.Reason = machineWaiting, slot.Failure.GetCause()
 	case slot.Down && starting == nil:
 		out.State, out.Reason = machineFailing, s.GetReason()
 	case s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING && s.GetAgent().GetFailed():
@@ -314,6 +316,10 @@ func (e *explainer) explain() {
 		e.Remedies = append(e.Remedies, findings.HoldRemedy(e.held.Name, e.held.Hold))
 	case wait != nil:
 		e.waits(RolloutWaiting, wait)
+	case findings.Audits(waiter.GetFailure()):
+		e.is(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason()+"; meanwhile, apply with --no-wait", waiter.GetSince())
+		e.Next = "nothing until you act"
+		e.Remedies = append(e.Remedies, findings.AuditRemedies(waiter.GetMachine())...)
 	case waiter != nil:
 		e.is(RolloutProgressing, fmt.Sprintf("%s waits for its turn: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "it gets one as soon as the pool's safety, checks and windows allow"

@@ -43,15 +43,19 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 
 func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
+	reason := status.GetReason()
+	if findings.Audits(status.GetFailure()) {
+		reason = findings.Line(status.GetFailure())
+	}
 	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
-		status.GetSince().AsTime().Format(time.RFC3339)), status.GetReason())
+		status.GetSince().AsTime().Format(time.RFC3339)), reason)
 	switch agent := status.GetAgent(); {
 	case status.GetQuarantined() != "":
 		text += "; it is quarantined: " + status.GetQuarantined()
 	case s.DrainHint(m) != "":
 		text += "; " + s.DrainHint(m)
 	case status.GetFailure() != nil:
-		if line := findings.Line(status.GetFailure()); line != status.GetReason() {
+		if line := findings.Line(status.GetFailure()); line != reason {
 			text += "; " + line
 		}
 		if status.GetStillServes() {
@@ -105,7 +109,9 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 		case provisionrv1.ProofState_PROOF_STATE_FAILED:
 			failed[p.GetAssumption()] = true
 			text := fmt.Sprintf("%s fails: expected %s, found %s", name, p.GetExpected(), p.GetFound())
-			if p.GetRemedy() != "" {
+			if findings.Audits(m.GetStatus().GetFailure()) {
+				text = name + " does not hold yet" // What it found is a diff.
+			} else if p.GetRemedy() != "" {
 				text += "; " + p.GetRemedy()
 			}
 			steps = append(steps, &step{Stage: "proof", Text: text, Time: p.GetAt(), Warning: true})
@@ -157,6 +163,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{replace}
 	case status.GetHold() != nil:
 		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	case findings.Audits(status.GetFailure()):
+		return findings.AuditRemedies(id)
 	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
 		return []*provisionrv1.Remedy{remedy("machine adopt "+id+" --address ADDRESS", "prints the command that joins an existing machine")}
 	case phase <= provisionrv1.Phase_PHASE_LAUNCHING:
