@@ -9,8 +9,11 @@ const KeepsRunning = "an adopted host keeps running with its data, the agent, an
 // AuditSubject is the subject of the failure of a machine that only audits, although its pool enforces.
 const AuditSubject = "audit"
 
-// Audits reports whether a failure only says that its machine waits for `machine enforce`.
-func Audits(f *provisionrv1.Failure) bool { return f.GetSubject() == AuditSubject }
+// Audits reports whether a failure only says that its machine waits for `machine enforce`. Only that one has no kind: a user's check
+// may have the same subject.
+func Audits(f *provisionrv1.Failure) bool {
+	return f.GetSubject() == AuditSubject && f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED
+}
 
 // AuditRemedies are the next steps for such a machine.
 func AuditRemedies(machine string) []*provisionrv1.Remedy {
