@@ -25,7 +25,7 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	s.hub, err = session.New(session.Config{
 		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca,
 		Peers: func() session.Peers { return s.fleet }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
-		Dial: s.config.Simulation.Dial, Logger: s.config.Logger.With("part", "session"),
+		Dial: s.config.Simulation.Dial, Differs: s.differs, Logger: s.config.Logger.With("part", "session"),
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api"
 	"github.com/provisionr/provisionr/server/metrics"
@@ -30,7 +31,7 @@ func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
 		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.Stats, Ask: s.fleet.Ask,
-		Connected: s.fleet.Connected, Commands: s.node.Commands, Plans: s.plans.Load,
+		Connected: s.fleet.Connected, Commands: s.node.Commands, Plans: s.plans.Load, Differences: s.differences.Load,
 	})
 }
 
@@ -45,4 +46,13 @@ func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, err
 		s.tracer.Instrument(&c)
 	}
 	return api.New(c)
+}
+
+// differs notes that what was kept from change to change was not what planning or compiling everything gives.
+func (s *Server) differs(subjects []string) {
+	s.differences.Add(1)
+	s.config.Logger.Error("a change was missed and has now been taken up; please report this", "in", text.Few(subjects))
+	if audit := s.config.Simulation.AuditPlans; audit != nil {
+		audit("a change was missed in " + text.Few(subjects))
+	}
 }

@@ -170,7 +170,7 @@ func (s *Server) bakeConfig() bake.Config {
 func (s *Server) startLoop(ctx context.Context, group *errgroup.Group) error {
 	compiler := &desired.Compiler{Programs: s.agents.Helpers()}
 	loop, err := reconcile.New(reconcile.Config{
-		Planned: func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans,
+		Planned: func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans, Differs: s.differs, CheckDesired: compiler.Check,
 		DesiredChanges: func(before, after *state.Snapshot) (map[string]bool, bool) {
 			c := compiler.Changes(before, after)
 			return c.Machines, c.Shared

@@ -69,8 +69,8 @@ type Server struct {
 	warner  *notify.Warner
 	// apiPort and agentPort are the listeners, which get the gateways of networks that appear later.
 	apiPort, agentPort *merged
-	// plans counts those of the control loop.
-	plans atomic.Uint64
+	// plans counts those of the control loop, and differences the calls of [Server.differs].
+	plans, differences atomic.Uint64
 }
 
 // Run runs a member until ctx ends, which is not an error.

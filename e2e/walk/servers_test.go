@@ -107,6 +107,8 @@ func (w *walk) observe(ctx context.Context, method string) (context.Context, fun
 func (w *walk) configure(c *reconcile.Config) {
 	compiler := &desired.Compiler{}
 	c.Agents, c.DesiredHash = agents{w}, compiler.Hash
+	c.CheckDesired = compiler.Check
+	c.Differs = func(subjects []string) { w.fail("a check finds a missed change", "%q", subjects) }
 	c.DesiredChanges = func(before, after *state.Snapshot) (map[string]bool, bool) {
 		changes := compiler.Changes(before, after)
 		return changes.Machines, changes.Shared

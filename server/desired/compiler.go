@@ -23,11 +23,16 @@ type Compiler struct {
 func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.viewOf(s).compile(machineID)
+}
+
+// viewOf moves what is kept to a snapshot. The caller holds the lock.
+func (c *Compiler) viewOf(s *state.Snapshot) *view {
 	if c.view == nil || c.view.s != s && !c.view.advance(s, c.Changes(c.view.s, s)) {
 		c.view = newView(s, c.view)
 		c.view.programs, c.view.newest = c.Programs, c.Newest
 	}
-	return c.view.compile(machineID)
+	return c.view
 }
 
 // Hash returns the [State.Hash] of a machine, or "" if it has no desired state.

@@ -9,4 +9,5 @@
 // Secrets appear by name and revision, never by value.
 //
 // What is compiled is kept from one snapshot to the next, so [Compiler.Changes] must know every row that compiling reads.
+// [Compiler.Check] finds what it has missed.
 package desired

@@ -26,6 +26,8 @@ type Config struct {
 	Leader func() string
 	// Commands and Plans count the commands that this server has applied and the plans of its control loop.
 	Commands, Plans func() uint64
+	// Differences counts the checks that have found a missed change.
+	Differences func() uint64
 	// Rollouts returns the rollout status of each pool.
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
 	// DNS returns the counters of each DNS listener.

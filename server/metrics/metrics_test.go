@@ -85,7 +85,7 @@ func newRig(t *testing.T) *rig {
 	store.Publish()
 	r.Metrics = New(Config{
 		State: store.Read, Leader: func() string { return "s1" },
-		Commands: func() uint64 { return 7 }, Plans: func() uint64 { return 2 },
+		Commands: func() uint64 { return 7 }, Plans: func() uint64 { return 2 }, Differences: func() uint64 { return 0 },
 		Status: func() *provisionrv1.MemberStatus {
 			return &provisionrv1.MemberStatus{AuditError: "full", CertificateExpires: timestamppb.Now(), LastBackup: timestamppb.Now()}
 		},

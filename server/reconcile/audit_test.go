@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,4 +119,34 @@ func (w *world) disturb(random *rand.Rand) {
 	if command.Kind != nil {
 		_ = w.Do(command)
 	}
+}
+
+// A machine waits for a hash of which the loop is never told.
+func TestMissedChangeIsMendedAndCounted(t *testing.T) {
+	var arrived atomic.Bool
+	var differences atomic.Int32
+	w := &world{cloud: &providertest.Cloud{Capabilities: provider.Capabilities{ManagedAddresses: true}}}
+	forgetful := func(c *reconcile.Config) {
+		c.Audit, c.Differs = nil, func([]string) { differences.Add(1) }
+		c.CheckDesired = func(*state.Snapshot) []string { return nil }
+		c.DesiredHash = func(s *state.Snapshot, id string) string {
+			if !arrived.Load() {
+				return "another"
+			}
+			return reconciletest.DesiredHash(s, id)
+		}
+	}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": w.cloud.Provider(reconciletest.ClusterID)}, Instances: w.instances, Loop: forgetful,
+	}, func(ctx context.Context, inner *reconciletest.World) {
+		w.World = inner
+		w.Start(ctx, nil)
+		w.Pool("web", 1)
+		time.Sleep(50 * time.Second)
+		arrived.Store(true)
+		time.Sleep(30 * time.Second)
+		if proven := w.Read().LastProven("web", 0) != nil; !proven || differences.Load() != 1 {
+			t.Errorf("proven: %t after %d differences, want true after 1", proven, differences.Load())
+		}
+	})
 }

@@ -87,6 +87,10 @@ type Config struct {
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
 	// Planned is called after each plan that looked at a pool or found something to do. Default: plans are not counted.
 	Planned func()
+	// Differs makes the loop compare a plan with one over all machines from time to time, and is told what was wrong and has been mended.
+	// CheckDesired does the same for DesiredHash, and is then required. Default: there are no checks.
+	Differs      func(subjects []string)
+	CheckDesired func(*state.Snapshot) (differ []string)
 	// Audit, where set, makes the loop repeat each plan over all machines, and is called with any difference. For tests.
 	Audit func(difference string)
 	// Hook, where set, is called at every point between two steps that a crash could separate: OP.before, OP.called and

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/reconcile/planner"
 	"github.com/provisionr/provisionr/server/state"
@@ -47,6 +48,9 @@ type term struct {
 	recorded map[string]time.Time
 	census   census
 	throttle throttle
+	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
+	checks  times.Chore
+	checked state.Mark
 	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
 	sessionsChanged <-chan struct{}
 	// demands are those of the last plan, by provider.
@@ -137,7 +141,7 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 	if fresh {
 		t.readSessions()
 	}
-	plan := t.Plan(t.view(s), now)
+	plan := t.planOrCheck(s, now)
 	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
 	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.Say }
 	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
@@ -148,6 +152,22 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 		t.Planned()
 	}
 	return plan.Actions, plan.Wake
+}
+
+// planOrCheck plans, and from time to time makes sure that no change was missed. A cluster at rest needs that only once.
+func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outcome) {
+	check := func() {
+		states := t.CheckDesired(s)
+		var differ []string
+		if plan, differ = t.PlanChecked(t.view(s), now); len(states)+len(differ) > 0 {
+			t.Differs(append(differ, states...))
+		}
+		t.checked = s.Mark()
+	}
+	if t.Differs == nil || t.checked == s.Mark() || !t.checks.Do(check) {
+		plan = t.Plan(t.view(s), now)
+	}
+	return plan
 }
 
 // readSessions reports whether they differ from those that were read last.

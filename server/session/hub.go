@@ -104,6 +104,8 @@ type Config struct {
 	ReportInterval time.Duration
 	// SendTimeout is how long one message may wait for an agent to read before the agent is disconnected. Zero means 30 s.
 	SendTimeout time.Duration
+	// Differs is told of the machines whose kept desired states a check has found wrong, and mended. Default: there are no checks.
+	Differs func(subjects []string)
 }
 
 // Hub serves all agents of one member.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -26,6 +27,7 @@ const (
 func (h *Hub) push(ctx context.Context) {
 	rest := time.NewTimer(0)
 	defer rest.Stop()
+	checks := time.Tick(times.ChoreInterval)
 	changed := h.watch()
 	p := pusher{Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{}}
 	var due <-chan time.Time // Set to rest.C once something has changed.
@@ -33,6 +35,8 @@ func (h *Hub) push(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-checks:
+			p.check()
 		case <-h.fresh:
 			p.serveNew()
 		case <-changed:
@@ -69,6 +73,24 @@ type pusher struct {
 	// owed is set if sessions lack a change of members, which waits until paid has passed.
 	owed bool
 	paid time.Time
+	// compared is the state of the last check.
+	compared state.Mark
+	checks   times.Chore
+}
+
+// check gives all sessions what a new server would, in case a change was missed.
+func (p *pusher) check() {
+	if p.cfg.Differs == nil || p.cfg.State.Read().Mark() == p.compared {
+		return
+	}
+	p.checks.Do(func() {
+		p.serveChanged(time.Now())
+		p.compared = p.last.Mark()
+		if differ := p.compiler.Check(p.last); len(differ) > 0 {
+			p.cfg.Differs(differ)
+		}
+		p.offer(p.last, slices.DeleteFunc(p.all(), func(s *session) bool { return !s.current }))
+	})
 }
 
 // serveNew offers their first desired state to the sessions that this server has caught up with.

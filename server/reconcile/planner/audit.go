@@ -19,24 +19,37 @@ func (mem Memory) clone() Memory {
 	return mem
 }
 
-// audit repeats a plan over all machines, from the memory as it was before, and reports what differs.
-func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome) {
+// PlanChecked is [Tracker.Plan], compared with a plan over all machines. If they differ, which is a defect, it drops all that was kept,
+// plans again, and names what differed.
+func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []string) {
+	before := t.Memory.clone()
+	out = t.Plan(v, now)
+	t.audit(v, before.clone(), now, out, func(subject, _ string) { differ = append(differ, subject) })
+	if len(differ) > 0 {
+		t.Memory, t.snapshot = before, nil
+		out = t.Plan(v, now)
+	}
+	return out, differ
+}
+
+// audit repeats a plan over all machines, from the memory as it was before, and reports what differs. Only the subject is fit for a log.
+func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report func(subject, detail string)) {
 	mem.forgetMachines(v.Snapshot)
 	mem.observe(v, readAll(v.Snapshot), t.agents, now)
 	v.Memory = mem
 	actions, wake := Plan(v, now)
 	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
-		t.Audit(fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
+		report("actions", fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
 	if !times.Earliest(got.Wake, wake).Equal(got.Wake) {
-		t.Audit(fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
+		report("wake", fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
 	}
 	if len(t.Machines) != len(mem.Machines) || !maps.Equal(t.Presence, mem.Presence) {
-		t.Audit(fmt.Sprintf("%d machines and %v are known, want %d and %v", len(t.Machines), t.Presence, len(mem.Machines), mem.Presence))
+		report("presence", fmt.Sprintf("%d machines and %v are known, want %d and %v", len(t.Machines), t.Presence, len(mem.Machines), mem.Presence))
 	}
 	for id, want := range mem.Machines {
 		if got := t.recall(id); got != *want {
-			t.Audit(fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
+			report("memory of "+id, fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
 		}
 	}
 }

@@ -57,7 +57,7 @@ func NewTracker(desiredChanges func(before, after *state.Snapshot) (machines map
 func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 	if t.Audit != nil {
 		before := t.Memory.clone()
-		defer func() { t.audit(v, before, now, out) }()
+		defer func() { t.audit(v, before, now, out, func(_, detail string) { t.Audit(detail) }) }()
 	}
 	anyHash := t.follow(v.Snapshot)
 	var pools []*budget
