@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -76,6 +77,9 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	})
 }
 
+// catchUpFirst is how long a starting server keeps agents waiting at most: less than they wait before they try another.
+const catchUpFirst = 12 * time.Second
+
 func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	config, err := pki.ServerTLS(pki.ServerConfig{
 		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Agent},
@@ -91,7 +95,18 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 	s.agentPort = listener
 	rpc := grpc.NewServer(session.ServerOptions(session.TransportConfig{TLS: config})...)
 	s.hub.Register(rpc)
-	serveGRPC(ctx, group, rpc, listener)
+	// Agents get nothing from a server that is behind, and thousands of handshakes would keep it from catching up. They wait in the
+	// kernel's queue.
+	group.Go(func() error {
+		select {
+		case <-ctx.Done():
+			return listener.Close()
+		case <-s.member.CaughtUp():
+		case <-time.After(catchUpFirst):
+		}
+		serveGRPC(ctx, group, rpc, listener)
+		return nil
+	})
 	return nil
 }
 
