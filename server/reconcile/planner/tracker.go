@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -16,7 +18,8 @@ import (
 //   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
 //   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
 //     read the results that were kept of those that are not [planner.calm], or of all if [budget.needsAll] is set.
-//   - A write to a pool drops what was kept of it. Anything that is not known to be harmless drops everything.
+//   - A write to a pool drops what was kept of it, unless only its wait was published.
+//   - Anything that is not known to be harmless drops everything.
 //
 // It keeps one entry for each slot on record.
 type Tracker struct {
@@ -218,6 +221,9 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	case state.TableClaims:
 		clear(t.firewalls)
 	case state.TablePools, state.TableRevisions:
+		if is, ok := w.Row(after).(*provisionrv1.Pool); ok && t.pools[w.Name()].takeWait(is) {
+			break
+		}
 		if row := cmp.Or(w.Row(after), w.Row(before)); row != nil {
 			t.pools[state.PoolOf(row)] = nil
 			clear(t.firewalls)
@@ -237,6 +243,21 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	default:
 		return false
 	}
+	return true
+}
+
+// takeWait takes a pool's new record if that only says something else about why its rollout waits, which no slot reads. b may be nil.
+func (b *budget) takeWait(is *provisionrv1.Pool) bool {
+	if b == nil || proto.Equal(b.pool.GetRollout().GetWait(), is.GetRollout().GetWait()) {
+		return false
+	}
+	rest := state.ShallowCopy(is)
+	rest.Rollout = state.ShallowCopy(is.GetRollout())
+	rest.Rollout.Wait = b.pool.GetRollout().GetWait()
+	if !proto.Equal(b.pool, rest) {
+		return false
+	}
+	b.pool, b.active = is, true
 	return true
 }
 
