@@ -15,15 +15,16 @@ import (
 
 // Changes says whose desired state may differ between two snapshots.
 type Changes struct {
-	// Machines holds the ids of those whose own inputs were written, deleted ones included.
+	// Machines holds the ids of those whose own inputs were changed, deleted ones included.
 	Machines map[string]bool
 	// Shared is set if other machines may be affected too.
 	Shared bool
 	// Names is set if that is only because members have changed.
 	Names bool
 
-	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these pools and slots.
-	all   bool
+	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these slots.
+	all bool
+	// pools are those whose machines may have another generation, or other settings.
 	pools map[string]bool
 	slots map[slotKey]string
 	// deleted are the ids among Machines that have no record any more.
@@ -79,6 +80,10 @@ func (d *comparison) write(w state.Write) {
 		// Only launches read them.
 	case state.TableZones, state.TableSecrets:
 		// The caller considers them once for all rows.
+	case state.TableMachines:
+		if !w.Progress || d.progressMatters(before.Machine(w.Name()), after.Machine(w.Name())) {
+			d.machine(w.Name())
+		}
 	case state.TableCluster:
 		// The record is also written with each change of DNS.
 		d.all = d.all || before.FeatureLevel() != after.FeatureLevel() || before.Paused(nil) != after.Paused(nil)
@@ -92,8 +97,6 @@ func (d *comparison) write(w state.Write) {
 func (d *comparison) row(row any) {
 	switch row := row.(type) {
 	case nil:
-	case *provisionrv1.Machine:
-		d.machine(row.GetMetadata().GetName())
 	case *provisionrv1.AddressClaim:
 		d.claims6 = d.claims6 || strings.Contains(row.GetAddress(), ":")
 		if id := row.GetMachine(); id != "" {
@@ -125,11 +128,31 @@ func (d *comparison) pool(name string) {
 	}
 	d.pools[name] = true
 	for m := range d.is.s.MachinesOf(name) {
-		// The pool's members are read anew anyway, so only a node of a VPN is worth comparing.
-		if d.Machines[m.GetMetadata().GetName()] = true; m.GetStatus().GetVpnAddress() != "" {
+		if m.GetStatus().GetVpnAddress() != "" {
 			d.machine(m.GetMetadata().GetName())
 		}
 	}
+	was, is := d.was.s.Pool(name), d.is.s.Pool(name)
+	sameDraining := was.GetSpec().GetRollout().GetMustDrain() == is.GetSpec().GetRollout().GetMustDrain()
+	for slot := range d.is.s.SlotsOf(name) {
+		d.copiers(slot)
+		if index := slot.GetIndex(); !sameDraining || state.IsMember(was, index) != state.IsMember(is, index) {
+			d.slots[slotKey{name, index}] = slot.GetMetadata().GetName()
+		}
+	}
+}
+
+// progressMatters reports whether a [state.Write.Progress] may change a desired state. An agent's status is read only for the hold of a
+// run, which needs a turn, and for a copy between two machines of a slot.
+func (d *comparison) progressMatters(was, is *provisionrv1.Machine) bool {
+	switch {
+	case is.GetStatus().GetTurn() != nil, d.is.s.Slot(is.GetSpec().GetSlot()).GetHeir() != "":
+		return true
+	case was.GetStatus().GetProvenGeneration() == is.GetStatus().GetProvenGeneration():
+		return false
+	}
+	generation := func(m *provisionrv1.Machine) uint64 { return d.is.s.PoolOf(m).GetMetadata().GetGeneration() }
+	return state.Served(was) != state.Served(is) || d.is.waits(was) != d.is.waits(is) || generation(was) != generation(is)
 }
 
 // machine notes a machine, and the components in which others see it if they would show it differently.

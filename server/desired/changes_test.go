@@ -41,7 +41,7 @@ func (w writer) text(into proto.Message, format string, choices ...[]string) any
 func either(choices ...string) []string { return choices }
 
 func (w writer) poolSpec() string {
-	return oneOf(w, `size: 1 `, `size: 300 `) + oneOf(w, ``, `roles: "r" `, `rollout { must_drain: true } `) +
+	return oneOf(w, `size: 1 `, `size: 300 `) + oneOf(w, ``, `roles: "r" `, `rollout { must_drain: true } `) + oneOf(w, ``, `provider: "p" network: "n" `) +
 		oneOf(w, ``, `files { path: "/s" secret: "s" } `, `certificates { path: "/c" } `) +
 		oneOf(w, ``, `firewall { rules { name: "x" ports: "1" from: "role:r" from: "network" } } `, `firewall { ssh_from: "pool:a" } `) +
 		oneOf(w, ``, `vpn { name: "wg" }`, `vpn { name: "wg" relay: true }`, `vpn { name: "wg" gateway: true }`)
@@ -50,12 +50,14 @@ func (w writer) poolSpec() string {
 // machine changes one thing of a machine, so that no other change hides an input that was overlooked.
 func (w writer) machine(s *state.Snapshot, pool string, index uint32) *provisionrv1.Machine {
 	id := machineID(pool, index)
-	m := proto.CloneOf(s.Machine(id))
+	m := s.Machine(id)
 	if m == nil {
 		return parse(w.t, fmt.Sprintf(`metadata { name: %q } spec { pool: %q index: %d slot: "%[2]s-%[3]d" network: "n" provider: "p" }
 			status { phase: PHASE_READY vpn: "wg" vpn_address: "10.99.%d.%d" facts { vpn_public_key: %[1]q } agent { level: 6 } turn {} }`,
 			id, pool, index, pool[0], index%100), &provisionrv1.Machine{})
 	}
+	m = state.EditableStatus(m)
+	m.Status.Agent = proto.CloneOf(m.Status.Agent)
 	switch status := m.Status; w.IntN(12) {
 	case 0, 1:
 		status.Phase = oneOf(w, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_DRAINING,
@@ -75,7 +77,9 @@ func (w writer) machine(s *state.Snapshot, pool string, index uint32) *provision
 	case 8:
 		status.Vpn = oneOf(w, "wg", "wg", "other")
 	case 9:
-		status.Facts.VpnPublicKey = oneOf(w, "", id, id+"2")
+		status.Facts = &provisionrv1.Facts{VpnPublicKey: oneOf(w, "", id, id+"2")}
+	case 10:
+		status.Agent.Level = oneOf[uint32](w, 5, 6, 6)
 	default:
 		status.Agent.Converged = !status.Agent.Converged
 	}
@@ -89,7 +93,7 @@ func (w writer) row(s *state.Snapshot) any {
 	case 0, 1:
 		return w.text(&provisionrv1.Pool{}, `metadata { name: %q generation: %s } spec { %s } %s`, either(pool), generation,
 			either(w.poolSpec()), either(``, `rollout { settled: 1 members: 2 }`, `rollout { settled: 2 members: 300 at_once: 2 }`,
-				`rollout { at_once: 2 paused: "x" }`))
+				`rollout { at_once: 2 paused: "x" }`, `rollout { settled: 1 members: 2 held_domains: "x.internal" }`))
 	case 2:
 		return w.text(&provisionrv1.Revision{}, `pool: %q generation: %s spec { %s } %s`, either(pool), generation, either(w.poolSpec()),
 			either(``, `secrets { key: "s" value: 7 }`, `network { http_proxy: "then" }`))
@@ -153,7 +157,11 @@ func everything(c *Compiler, s *state.Snapshot, id string) string {
 }
 
 func TestKeptStatesEqualFreshOnes(t *testing.T) {
-	for seed := range uint64(2) {
+	seeds := uint64(10)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		w, store := writer{rand.New(rand.NewPCG(seed, 0)), t}, state.New()
 		kept := &Compiler{Newest: seed%2 == 1}
 		last, lastStates := store.Read(), map[string]string{}
@@ -199,8 +207,8 @@ func TestReportIsNoWorkForOtherMachines(t *testing.T) {
 	first, _ := c.Compile(before, id)
 	l.do(t, `report_machine { id: %q agent { version: "new" } }`, other)
 	after := l.store.Read()
-	if changes := c.Changes(before, after); changes.Shared || len(changes.Machines) != 1 {
-		t.Errorf("the changes are %+v, want only %s", changes, other)
+	if changes := c.Changes(before, after); changes.Shared || len(changes.Machines) != 0 {
+		t.Errorf("the changes are %+v, want none", changes)
 	}
 	if again, _ := c.Compile(after, id); again != first {
 		t.Error("the machine was compiled again")
@@ -260,5 +268,17 @@ func TestPausingTheClusterMakesMachinesWait(t *testing.T) {
 		if got, err := c.Compile(store.Read(), "m"); err != nil || got.Desired().GetWait() != (paused != "") {
 			t.Errorf("paused %q: got %v, %v", paused, got, err)
 		}
+	}
+}
+
+func TestResizeEncodesNoMachineAgain(t *testing.T) {
+	l := newLog(t)
+	id := l.launch(t, "zk", 1)
+	var c Compiler
+	first, _ := c.Compile(l.store.Read(), id)
+	c.view.programs = map[string][]byte{"would show in a new encoding": nil}
+	l.do(t, `scale_pool { name: "zk" size: 7 }`)
+	if again, _ := c.Compile(l.store.Read(), id); again.own.Ref != first.own.Ref || again.generation == first.generation {
+		t.Errorf("the machine has generation %d, and its component was compiled again: %t", again.generation, again.own.Ref != first.own.Ref)
 	}
 }

@@ -1,11 +1,15 @@
 package desired
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/metadata"
 	"github.com/provisionr/provisionr/internal/spec"
@@ -19,6 +23,28 @@ import (
 // purposeSSH marks the authorities that sign SSH certificates; their certificate is a public key in the format of RFC 4253
 // section 6.6.
 const purposeSSH = "ssh"
+
+// basis is what machines' own components may read of their pool. It lacks what changes most often, so a resize or a new file leaves them
+// as they are.
+type basis struct {
+	pool *provisionrv1.Pool
+	// zoned gives them their availability zone. Other pools keep their hashes without it.
+	zoned  bool
+	digest [sha256.Size]byte
+}
+
+func (v *view) basisOf(p *provisionrv1.Pool, zoned bool) *basis {
+	spec := state.ShallowCopy(p.GetSpec())
+	spec.Size, spec.Files, spec.Packages, spec.Services, spec.Downloads, spec.Users = 0, nil, nil, nil, nil, nil
+	pool := &provisionrv1.Pool{Spec: spec, Rollout: &provisionrv1.Rollout{HeldDomains: p.GetRollout().GetHeldDomains()}}
+	settings := v.s.CurrentRevision(p).GetNetwork()
+	// Stored messages can be encoded.
+	ofPool, _ := proto.MarshalOptions{Deterministic: true}.Marshal(pool)
+	ofNetwork, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings)
+	// The generation only serves to find those settings again.
+	pool.Metadata = &provisionrv1.Metadata{Name: p.GetMetadata().GetName(), Generation: p.GetMetadata().GetGeneration()}
+	return &basis{pool, zoned, sha256.Sum256(fmt.Appendf(ofPool, " %t %t %x", zoned, settings == nil, ofNetwork))}
+}
 
 func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.MachineComponent {
 	spec := m.GetSpec()

@@ -39,8 +39,10 @@ type cachedPool struct {
 	context string
 	// level is [State.Level].
 	level uint32
-	// common is checked in each epoch of a view.
+	// common and basis are checked in each epoch of a view, and were last in this one.
 	common *common
+	basis  *basis
+	epoch  uint64
 }
 
 // references are a pool component's dependencies other than its pool and network.
@@ -53,13 +55,15 @@ func (v *view) keyOf(p *provisionrv1.Pool, m *provisionrv1.Machine) poolKey {
 	}
 }
 
-func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
-	if known, ok := v.pools[key]; ok {
+func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
+	known, ok := v.pools[key]
+	if ok && known.epoch == v.epoch {
 		return known, nil
 	}
-	known, ok := v.before[key]
-	refers := known.refers
-	if !ok {
+	var refers references
+	if ok {
+		refers = known.refers
+	} else {
 		refers = referencesOf(p)
 	}
 	secrets := v.secretRefs(p, refers.secrets)
@@ -69,7 +73,7 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
 	if !ok || known.context != context {
 		component, err := poolComponent(p, in, v.poolsOf)
 		if err != nil {
-			return cachedPool{}, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
+			return nil, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
 		}
 		component.Secrets = secrets
 		if b := component.Backups; b != nil {
@@ -81,16 +85,17 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (cachedPool, error) {
 		if key.standby {
 			standBy(component)
 		}
-		known = cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
+		known = &cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
 		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
 		if known.part, err = roster.Encode("pool", component); err != nil {
-			return cachedPool{}, err
+			return nil, err
 		}
 	}
-	var err error
-	if known.common, err = v.common(p, in, known); err != nil {
-		return cachedPool{}, err
+	shared, err := v.common(p, in, known)
+	if err != nil {
+		return nil, err
 	}
+	known.common, known.basis, known.epoch = shared, v.basisOf(p, known.zoned), v.epoch
 	v.pools[key] = known
 	return known, nil
 }

@@ -2,6 +2,7 @@ package desired
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -22,8 +23,9 @@ type view struct {
 	// states are the compiled machines. epoch counts the changes of shared inputs; a state of an earlier one must be checked.
 	states map[string]checkedState
 	epoch  uint64
-	// pools caches what the machines of a pool share. before is the previous epoch's cache, whose unchanged components are reused.
-	pools, before map[poolKey]cachedPool
+	// pools caches what the machines of a pool share, and written holds the epoch in which each pool last changed.
+	pools   map[poolKey]*cachedPool
+	written map[string]uint64
 	// members are the rosters of the pools, vpns the encoded nodes that each generation of a pool sees.
 	members map[string]*membership
 	vpns    map[string]roster.Part
@@ -46,17 +48,24 @@ type checkedState struct {
 	// pool and key are of the generation that it was compiled from. pool is nil once the machine's own inputs have been written.
 	pool *provisionrv1.Pool
 	key  poolKey
+	// basis is that of its own component.
+	basis *basis
 }
 
 // newView returns a view that reuses the cache of the previous one, which may be nil.
 func newView(s *state.Snapshot, before *view) *view {
 	v := &view{
-		s: s, states: map[string]checkedState{}, pools: map[poolKey]cachedPool{},
+		s: s, states: map[string]checkedState{}, pools: map[poolKey]*cachedPool{}, written: map[string]uint64{},
 		members: map[string]*membership{}, vpns: map[string]roster.Part{}, nodes: map[string]*vpnNodes{},
 		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
 	}
 	if before != nil {
-		v.before = before.pools
+		v.epoch = before.epoch + 1
+		for key, cached := range before.pools {
+			if cached.epoch == before.epoch {
+				v.pools[key] = cached
+			}
+		}
 		// Rosters are kept, because a difference between two of them is found by the members that they share.
 		for pool, m := range before.members {
 			if s.Pool(pool) != nil {
@@ -82,10 +91,16 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 		}
 	}
 	for pool := range c.pools {
-		if m := v.members[pool]; s.Pool(pool) == nil {
+		// What was not used between two changes is of a generation that no machine has any more.
+		deleted, last := s.Pool(pool) == nil, v.written[pool]
+		maps.DeleteFunc(v.pools, func(key poolKey, cached *cachedPool) bool {
+			return key.name == pool && (deleted || cached.epoch < last)
+		})
+		v.written[pool] = v.epoch + 1
+		if deleted {
 			delete(v.members, pool)
-		} else if m != nil {
-			m.all = true
+			delete(v.written, pool)
+			maps.DeleteFunc(v.states, func(_ string, known checkedState) bool { return known.key.name == pool })
 		}
 	}
 	for key, name := range c.slots {
@@ -95,7 +110,7 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 	}
 	if c.Shared {
 		v.epoch++
-		v.before, v.pools, v.vpns, v.roles = v.pools, map[poolKey]cachedPool{}, map[string]roster.Part{}, nil
+		v.vpns, v.roles = map[string]roster.Part{}, nil
 	}
 	return true
 }
@@ -110,10 +125,10 @@ func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 
 func (v *view) compile(machineID string) (*State, error) {
 	known := v.states[machineID]
-	ok := known.pool != nil
-	if ok && known.epoch == v.epoch {
+	if known.pool != nil && known.epoch == v.epoch {
 		return known.State, nil
 	}
+	ok := known.pool != nil && known.epoch >= v.written[known.key.name]
 	var m *provisionrv1.Machine
 	if !ok {
 		if m = v.s.Machine(machineID); m == nil {
@@ -130,9 +145,12 @@ func (v *view) compile(machineID string) (*State, error) {
 		return nil, err
 	}
 	if !ok {
-		if known.State, err = v.own(m, known.pool, shared.zoned, known.State); err != nil {
+		if known.basis != nil && known.basis.digest == shared.basis.digest {
+			known.State = new(*known.State)
+		} else if known.State, err = v.own(m, shared.basis, known.State); err != nil {
 			return nil, err
 		}
+		known.basis = shared.basis
 		known.Level, known.generation, known.wait, known.hold = shared.level, known.key.generation, v.waits(m), v.hold(m)
 	}
 	known.State, known.epoch = known.with(shared.common), v.epoch
@@ -141,7 +159,7 @@ func (v *view) compile(machineID string) (*State, error) {
 }
 
 // common joins a pool's component with the membership and the VPN nodes that its machines need.
-func (v *view) common(pool *provisionrv1.Pool, in networks, cached cachedPool) (*common, error) {
+func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) (*common, error) {
 	c := &common{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
 	name := pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
@@ -203,10 +221,10 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 }
 
 // own begins a state with the machine's own component. Most writes leave that alone, and then it is a copy of the previous state, which
-// saves hashing. The component has the availability zone only if zoned is set, so that other pools keep their hashes.
-func (v *view) own(m *provisionrv1.Machine, pool *provisionrv1.Pool, zoned bool, previous *State) (*State, error) {
-	component := v.machine(m, pool)
-	if component.Programs = v.programs; zoned {
+// saves hashing.
+func (v *view) own(m *provisionrv1.Machine, b *basis, previous *State) (*State, error) {
+	component := v.machine(m, b.pool)
+	if component.Programs = v.programs; b.zoned {
 		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
 	}
 	own, err := roster.Encode("machine", component)

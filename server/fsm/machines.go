@@ -110,6 +110,17 @@ func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 	return m, nil
 }
 
+// machineStatus is [applier.machine] for the frequent commands that only assign fields of the status. See [state.EditableStatus].
+func (a *applier) machineStatus(id string) (*provisionrv1.Machine, *errs.Error) {
+	m := a.Machine(id)
+	if m == nil {
+		return nil, notFound("machine", id)
+	}
+	m = state.EditableStatus(m)
+	m.Metadata.Version = a.version
+	return m, nil
+}
+
 // beginLaunch commits the launch request before the provider is called. It is idempotent.
 func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 	launch := c.GetLaunch()

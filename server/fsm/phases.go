@@ -17,7 +17,7 @@ import (
 )
 
 func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.machineStatus(c.GetId())
 	if err != nil {
 		return err
 	}

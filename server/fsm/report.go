@@ -25,7 +25,7 @@ const (
 
 // reportMachine records what an agent reported about itself and observed of its peers.
 func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.machineStatus(c.GetId())
 	if err != nil {
 		return err
 	}

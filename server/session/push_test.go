@@ -69,8 +69,8 @@ func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
 	l, p, sessions := pusherOf(t)
 	report := &raftlogv1.ReportMachine{Id: sessions[0].machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
 	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
-	if got := p.serveChanged(time.Now()); got != 1 {
-		t.Errorf("a report: %d sessions were visited, want 1", got)
+	if got := p.serveChanged(time.Now()); got != 0 {
+		t.Errorf("a report: %d sessions were visited, want 0", got)
 	}
 	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	if got := p.serveChanged(time.Now()); got != 2 {

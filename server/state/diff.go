@@ -11,7 +11,9 @@ const undiffed = TableProofs | TableBakes | tableNames | tableApplied | tableTal
 // Write identifies a row that was written or deleted.
 type Write struct {
 	Table Table
-	key   string
+	// Progress means that a machine differs at most in its agent's status and its proven generation, as after most of its writes.
+	Progress bool
+	key      string
 }
 
 // Name returns the name of an object in a table that is keyed by name.
@@ -66,11 +68,15 @@ func between(one, other *writes) ([]Write, bool) {
 		return nil, false
 	}
 	var rows []Write
-	seen := map[Write]bool{}
+	places := map[Write]int{}
 	for _, w := range []*writes{one, other} {
 		for ; w != common; w = w.earlier {
-			if !seen[w.Write] {
-				rows, seen[w.Write] = append(rows, w.Write), true
+			row := Write{Table: w.Table, key: w.key}
+			if at, seen := places[row]; seen {
+				rows[at].Progress = rows[at].Progress && w.Progress
+			} else {
+				places[row] = len(rows)
+				rows = append(rows, w.Write)
 			}
 		}
 	}

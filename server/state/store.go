@@ -102,7 +102,9 @@ type Tx struct {
 	err   error
 	// removed are the deleted objects.
 	removed []Removal
-	ended   bool
+	// proofRows are in the chain of writes already. Dozens of proofs share a row, and would soon fill the chain.
+	proofRows []string
+	ended     bool
 }
 
 // Abort forgets the transaction.

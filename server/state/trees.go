@@ -139,16 +139,20 @@ type undo struct {
 	entry
 }
 
+// maxProofRows bounds [Tx.proofRows] at what one report may write: a machine's own proofs, and those about its peers.
+const maxProofRows = 24
+
 // write replaces the row with a primary key in all indexes of a table. A nil row deletes it.
 func (tx *Tx) write(t Table, id string, row any) {
-	if t&undiffed == 0 {
-		tx.meta.writes = tx.meta.writes.with(Write{t, id})
-	} else if t == TableProofs {
-		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{t, id})
-	}
 	tx.meta.rowsWritten++
 	indexes := tx.indexes[t]
 	before := tx.set(indexes[0].tree, id, row)
+	if t&undiffed == 0 {
+		tx.meta.writes = tx.meta.writes.with(Write{t, onlyProgress(before, row), id})
+	} else if t == TableProofs && !slices.Contains(tx.proofRows, id) {
+		tx.proofRows = append(tx.proofRows[:min(len(tx.proofRows), maxProofRows)], id)
+		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{Table: t, key: id})
+	}
 	for _, i := range indexes[1:] {
 		was, is := i.secondaryKey(before, id), i.secondaryKey(row, id)
 		if was != "" && was != is {
