@@ -1,9 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
+	"os"
+	"runtime/pprof"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +31,7 @@ type Agents struct {
 	expected atomic.Pointer[Peer]
 	shelf    roster.Shelf
 	cpu      processor
+	profile  bytes.Buffer
 
 	mu       sync.Mutex
 	machines map[string]*machine
@@ -122,6 +126,18 @@ func (a *Agents) Count(_ bool, counts *map[string]Counts) error {
 		(*counts)[slot] = Counts{Data: m.data.Load(), Keepalives: m.keepalives.Load(), States: m.states.Load(), Heard: m.heard.Load()}
 	}
 	return nil
+}
+
+// StartProfile begins to sample this process.
+func (a *Agents) StartProfile(_ bool, _ *bool) error {
+	a.profile.Reset()
+	return pprof.StartCPUProfile(&a.profile)
+}
+
+// SaveProfile ends the sampling.
+func (a *Agents) SaveProfile(file string, _ *bool) error {
+	pprof.StopCPUProfile()
+	return os.WriteFile(file, a.profile.Bytes(), 0o644)
 }
 
 // counters pass from one machine of a slot to the next.

@@ -156,6 +156,7 @@ func (f *fleet) printCost(name string, c *cost, g goals, machines int) {
 	f.cpu[name] = c.serverCPU.Seconds()
 	f.print(name+"_time", c.wall.Seconds(), "s", noGoal)
 	f.print(name+"_server_cpu", c.serverCPU.Seconds(), "s", noGoal)
+	f.print(name+"_agents_cpu", c.agentsCPU.Seconds(), "s", noGoal)
 	f.printCounter(name, c, "entries", noGoal)
 	f.printCounter(name, c, "commands", g.commands)
 	f.printCounter(name, c, "plans", noGoal)
@@ -187,12 +188,18 @@ func (f *fleet) play(ctx context.Context, s scenario) error {
 	return err
 }
 
-// profileCPU samples the server until it is stopped, if profiles are wanted. It saves parts, because the duration is not known.
+// profileCPU samples the server and one process of agents until it is stopped, if profiles are wanted. It saves the server's in parts,
+// because the duration is not known.
 func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
+	if f.profiles == "" {
+		return func() {}
+	}
+	agents := f.children[0]
+	started := agents.Call("Agents.StartProfile", true, nil)
 	sampling, cancel := context.WithCancel(ctx)
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		for part, tick := 1, time.Tick(2*time.Second); f.profiles != "" && sampling.Err() == nil; part++ {
+		for part, tick := 1, time.Tick(2*time.Second); sampling.Err() == nil; part++ {
 			file := filepath.Join(f.profiles, fmt.Sprintf("%s-%s-%03d.pprof", f.label, name, part))
 			if err := f.server.profile(ctx, "cpu", file, "--duration", "2s"); err != nil {
 				progress("%v", err) // A server that is too old for profiles is measured nevertheless.
@@ -203,6 +210,10 @@ func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 	return func() {
 		cancel()
 		sampler.Wait()
+		file := filepath.Join(f.profiles, fmt.Sprintf("%s-agents-%s.pprof", f.label, name))
+		if err := cmp.Or(started, agents.Call("Agents.SaveProfile", file, nil)); err != nil {
+			progress("cannot profile the agents: %v", err)
+		}
 	}
 }
 
