@@ -33,13 +33,13 @@ type memory struct {
 
 // resources returns a real machine's resources, with all except files and hosts replaced by in-memory ones.
 func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
-	list := agent.Resources(s, h)
+	list, wanted := agent.Resources(s, h), fingerprints(s)
 	for n, r := range list {
 		kind, _, _ := strings.Cut(r.Name(), "/")
-		if kind == "file" || kind == "hosts" {
+		if isReal(kind) {
 			continue
 		}
-		one := &remembered{memory: m, name: r.Name(), state: s, wanted: fingerprint(kind, s)}
+		one := &remembered{memory: m, name: r.Name(), state: s, wanted: wanted[kind]}
 		if ordered, ok := r.(converge.Ordered); ok {
 			one.after = ordered.After()
 		}
@@ -50,19 +50,25 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 	return list
 }
 
-// fingerprint hashes the part of the desired state that a resource kind depends on.
-func fingerprint(kind string, s *desired.State) [sha256.Size]byte {
-	part := &agentv1.PoolComponent{}
+// fingerprints hashes the part of the desired state that each resource kind depends on. It leaves out kinds whose part is empty.
+func fingerprints(s *desired.State) map[string][sha256.Size]byte {
+	all := map[string][sha256.Size]byte{}
 	from := s.Pool.ProtoReflect()
 	for _, k := range agent.Kinds() {
-		if field := from.Descriptor().Fields().ByName(k.Field); k.Name == kind && field != nil && from.Has(field) {
-			part.ProtoReflect().Set(field, from.Get(field))
+		field := from.Descriptor().Fields().ByName(k.Field)
+		if isReal(k.Name) || field == nil || !from.Has(field) {
+			continue
 		}
+		part := &agentv1.PoolComponent{}
+		part.ProtoReflect().Set(field, from.Get(field))
+		// A message that was decoded can be encoded.
+		data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(part)
+		all[k.Name] = sha256.Sum256(data)
 	}
-	// A message that was decoded can be encoded.
-	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(part)
-	return sha256.Sum256(data)
+	return all
 }
+
+func isReal(kind string) bool { return kind == "file" || kind == "hosts" }
 
 // remembered is a resource that is as desired once it was applied.
 type remembered struct {
@@ -114,7 +120,10 @@ func accounts(h *host.Host, s *desired.State) error {
 		if err := h.MkdirAll(path.Dir(f.GetPath()), 0o755); err != nil {
 			return err
 		}
-		if _, err := h.ReadFile(f.GetPath()); f.GetParts() != nil && errors.Is(err, fs.ErrNotExist) {
+		if f.GetParts() == nil {
+			continue
+		}
+		if _, err := h.ReadFile(f.GetPath()); errors.Is(err, fs.ErrNotExist) {
 			if err := write(h, f.GetPath(), "", 0o644); err != nil {
 				return err
 			}
