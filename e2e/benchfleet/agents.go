@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -56,8 +57,12 @@ type Counts struct {
 	Data, Keepalives int64
 	// States is the number of desired states that it has converged to.
 	States int64
-	// Heard is when it first saw the expected peer ready, in Unix nanoseconds, or 0.
-	Heard int64
+}
+
+// Heard says how many machines of its pool have seen the expected peer ready, and when the last did, in Unix nanoseconds.
+type Heard struct {
+	Machines int
+	Last     int64
 }
 
 // Boot starts a machine in place of the slot's previous one, and waits until it has a desired state.
@@ -99,11 +104,38 @@ func (a *Agents) Expect(p Peer, _ *bool) error {
 	return nil
 }
 
+// Heard is cheap enough to be asked often, unlike Count.
+func (a *Agents) Heard(_ bool, h *Heard) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, m := range a.machines {
+		if at := m.heard.Load(); at != 0 {
+			h.Machines++
+			h.Last = max(h.Last, at)
+		}
+	}
+	return nil
+}
+
 // Disconnect closes the connection of a slot's agent.
 func (a *Agents) Disconnect(slot string, _ *bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.machines[slot].conn.Load().Close()
+}
+
+// Kill ends a slot's machine as a loss of power would: its server gets no further packet until the slot boots again.
+func (a *Agents) Kill(slot string, _ *bool) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	m := a.machines[slot]
+	socket, err := m.conn.Load().silence()
+	m.halt()
+	m.halt = func() { _ = socket.Close() }
+	if errors.Is(err, net.ErrClosed) {
+		return nil // The agent was between two sessions.
+	}
+	return err
 }
 
 // Drift deletes the managed file of a slot's machine, whose agent repairs and reports it.
@@ -123,7 +155,7 @@ func (a *Agents) Count(_ bool, counts *map[string]Counts) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for slot, m := range a.machines {
-		(*counts)[slot] = Counts{Data: m.data.Load(), Keepalives: m.keepalives.Load(), States: m.states.Load(), Heard: m.heard.Load()}
+		(*counts)[slot] = Counts{Data: m.data.Load(), Keepalives: m.keepalives.Load(), States: m.states.Load()}
 	}
 	return nil
 }
@@ -184,7 +216,7 @@ func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 func (m *machine) Set(s *desired.State) error {
 	m.notify(nil)
 	peer := m.agents.expected.Load()
-	if peer == nil {
+	if peer == nil || peer.Pool != s.Machine.GetPool() {
 		return nil
 	}
 	members := s.Members[peer.Pool]

@@ -3,29 +3,40 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
+	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/server/session"
 )
 
 const (
 	bareAddress = "127.0.0.1:7000"
 	broadcasts  = 5
+	// Each answer to a broadcast is written as a row of rowSize bytes. Up to maxBatch that are waiting share one fsync.
+	rowSize, maxBatch = 256, 256
 )
+
+// baseline is what the bare server takes. A broadcast includes writing its answers.
+type baseline struct {
+	handshakes, broadcast, broadcastCPU time.Duration
+	clientKiB                           float64
+}
 
 // Bare is a gRPC server with the transport of the agents' port, and nothing behind it.
 type Bare struct {
-	acknowledged sync.WaitGroup
+	answers chan error
 
 	mu      sync.Mutex
 	streams []chan struct{}
@@ -41,7 +52,8 @@ func (b *Bare) Listen(adminConfig string, _ *bool) error {
 	if err != nil {
 		return err
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{*admin.Certificate}, ClientAuth: tls.RequireAnyClientCert}
+	config := bareTLS(admin)
+	b.answers = make(chan error, maxBatch)
 	server := grpc.NewServer(append(session.ServerOptions(session.TransportConfig{TLS: config}), grpc.UnknownServiceHandler(b.serve))...)
 	go func() { _ = server.Serve(listener) }() // It ends with the process.
 	return nil
@@ -60,20 +72,37 @@ func (b *Bare) serve(_ any, stream grpc.ServerStream) error {
 		if err == nil {
 			err = stream.RecvMsg(&wrapperspb.BytesValue{})
 		}
-		b.acknowledged.Done()
+		b.answers <- err
 	}
 	return err
 }
 
-// Broadcast sends each client as many bytes as the managed file has, and waits for all answers.
-func (b *Bare) Broadcast(_ bool, _ *bool) error {
+// Broadcast sends each client as many bytes as the managed file has, and waits until a row for each answer is durable in a file.
+func (b *Bare) Broadcast(file string, _ *bool) error {
+	log, err := os.Create(file)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.acknowledged.Add(len(b.streams))
 	for _, due := range b.streams {
 		due <- struct{}{}
 	}
-	b.acknowledged.Wait()
+	rows := 0
+	for range b.streams {
+		if err := <-b.answers; err != nil {
+			return err
+		}
+		if rows++; rows < maxBatch && len(b.answers) > 0 {
+			continue
+		}
+		_, err := log.Write(make([]byte, rows*rowSize))
+		if err := errors.Join(err, log.Sync()); err != nil {
+			return err
+		}
+		rows = 0
+	}
 	return nil
 }
 
@@ -96,38 +125,71 @@ func (f *fleet) bare(ctx context.Context) error {
 		return err
 	}
 	empty := peer.kib("RssAnon")
-	var clients errgroup.Group
-	clients.SetLimit(parallel)
-	for range f.size {
-		clients.Go(func() error { return connectBare(ctx, f.server.admin.Certificate) })
-	}
-	if err := clients.Wait(); err != nil {
+	config, log := bareTLS(f.server.admin), filepath.Join(f.serverDir, "bare.log")
+	if err := forEach(ctx, f.slots(), func(context.Context, slot) error { return connectBare(ctx, config) }); err != nil {
 		return err
 	}
 	// The first broadcast also grows stacks and buffers.
-	if err := errors.Join(peer.Call("Bare.Broadcast", true, nil), peer.Call("Bare.Collect", true, nil)); err != nil {
+	if err := errors.Join(peer.Call("Bare.Broadcast", log, nil), peer.Call("Bare.Collect", true, nil)); err != nil {
 		return err
 	}
-	each := (peer.kib("RssAnon") - empty) / float64(f.size)
-	var costs []time.Duration
+	b := &f.baseline
+	b.clientKiB = (peer.kib("RssAnon") - empty) / float64(f.size)
+	var costs, times []time.Duration
 	for range broadcasts {
-		before := peer.cpu()
-		if err := peer.Call("Bare.Broadcast", true, nil); err != nil {
+		before, began := peer.cpu(), time.Now()
+		if err := peer.Call("Bare.Broadcast", log, nil); err != nil {
 			return err
 		}
-		costs = append(costs, peer.cpu()-before)
+		costs, times = append(costs, peer.cpu()-before), append(times, time.Since(began))
 	}
 	slices.Sort(costs)
-	f.bareCPU, f.bareKiB = costs[broadcasts/2], each
-	f.print("bare_broadcast_cpu_per_client", milliseconds(f.bareCPU)/float64(f.size), "ms", noGoal)
-	f.print("bare_memory_per_client", f.bareKiB, "KiB", noGoal)
+	slices.Sort(times)
+	b.broadcastCPU, b.broadcast = costs[broadcasts/2], times[broadcasts/2]
+	before, began := peer.cpu(), time.Now()
+	if err := forEach(ctx, f.slots(), func(ctx context.Context, _ slot) error { return handshake(ctx, config) }); err != nil {
+		return err
+	}
+	b.handshakes = time.Since(began)
+	f.print("bare_handshakes_time", b.handshakes.Seconds(), "s", noGoal)
+	f.print("bare_handshakes_server_cpu", (peer.cpu() - before).Seconds(), "s", noGoal)
+	f.print("bare_broadcast_and_write_time", b.broadcast.Seconds(), "s", noGoal)
+	f.print("bare_broadcast_and_write_server_cpu", b.broadcastCPU.Seconds(), "s", noGoal)
+	f.print("bare_memory_per_client", b.clientKiB, "KiB", noGoal)
 	return nil
 }
 
+// bareTLS is the configuration of both ends. The borrowed certificate is not a server's, so each verifies only the other's chain.
+func bareTLS(admin client.Config) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(admin.CA)
+	return &tls.Config{
+		Certificates: []tls.Certificate{*admin.Certificate}, NextProtos: []string{"h2"}, SessionTicketsDisabled: true,
+		ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
+		VerifyConnection: func(s tls.ConnectionState) error {
+			options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+			for _, c := range s.PeerCertificates[1:] {
+				options.Intermediates.AddCert(c)
+			}
+			_, err := s.PeerCertificates[0].Verify(options)
+			return err
+		},
+	}
+}
+
+// handshake waits for the server's first byte, because in TLS 1.3 the client finishes before the server has verified it.
+func handshake(ctx context.Context, config *tls.Config) error {
+	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", bareAddress)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = conn.Read(make([]byte, 1))
+	return err
+}
+
 // connectBare starts a client that answers every message until ctx ends.
-func connectBare(ctx context.Context, certificate *tls.Certificate) error {
-	// The borrowed certificate is not a server's, and nothing else can listen in this network namespace.
-	config := &tls.Config{Certificates: []tls.Certificate{*certificate}, InsecureSkipVerify: true}
+func connectBare(ctx context.Context, config *tls.Config) error {
 	secured := grpc.WithTransportCredentials(credentials.NewTLS(config))
 	conn, err := grpc.NewClient("passthrough:///"+bareAddress, secured, grpc.WithNoProxy())
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -16,23 +15,10 @@ func (f *fleet) failover(ctx context.Context) error {
 	if err := f.growCluster(ctx); err != nil {
 		return err
 	}
-	if err := f.spread(ctx); err != nil {
-		return err
-	}
-	cluster, err := f.server.api.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	unreachable, err := f.followUnreachable(ctx)
 	if err != nil {
 		return err
 	}
-	unreachable := &unreachables{after: cluster.GetVersion().GetIndex(), machines: map[string]bool{}}
-	following, stop := context.WithCancel(ctx)
-	var follower sync.WaitGroup
-	defer follower.Wait()
-	defer stop()
-	follower.Go(func() {
-		for sleep(following, time.Second) == nil {
-			_ = unreachable.read(following, f.server) // The next read continues from the same place.
-		}
-	})
 	var back, proven time.Duration
 	p, err := f.probing(ctx, func(ctx context.Context) error {
 		if err := f.applyFile(ctx, plainFile("c")); err != nil {
@@ -50,20 +36,20 @@ func (f *fleet) failover(ctx context.Context) error {
 		defer func() { proven = time.Since(killed) }()
 		return f.awaitProven(ctx)
 	})
-	stop()
-	follower.Wait()
-	if err := errors.Join(err, unreachable.read(ctx, f.server)); err != nil {
+	marked, unread := unreachable()
+	if err := errors.Join(err, unread); err != nil {
 		return err
 	}
 	f.print("failover_all_back_after", back.Seconds(), "s", 60)
 	f.print("failover_proven_after", proven.Seconds(), "s", noGoal)
-	f.print("failover_unreachable", float64(len(unreachable.machines)), "machines", 0)
+	f.print("failover_unreachable", float64(len(marked)), "machines", 0)
 	f.printProbes("failover", p)
 	return nil
 }
 
 // killLeader returns the other servers. On a crowded host, the leader need not be the first server any more.
 func (f *fleet) killLeader(ctx context.Context) (survivors []*server, err error) {
+	f.checkPlans(ctx)
 	err = until(ctx, pollAtLeast, func() error {
 		cluster, err := f.server.api.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 		all := f.servers()
@@ -81,8 +67,11 @@ func (f *fleet) killLeader(ctx context.Context) (survivors []*server, err error)
 
 func (f *fleet) servers() []*server { return append([]*server{f.server}, f.followers...) }
 
-// growCluster adds two voters, and gives the administrator's client their addresses.
+// growCluster adds two voters with their share of the agents, and gives the administrator's client their addresses.
 func (f *fleet) growCluster(ctx context.Context) error {
+	if len(f.followers) > 0 {
+		return f.startKilled(ctx)
+	}
 	for number := 2; number <= 3; number++ {
 		token, err := f.server.api.Cluster.CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{})
 		if err != nil {
@@ -95,19 +84,32 @@ func (f *fleet) growCluster(ctx context.Context) error {
 		if err := s.start(ctx, "--join", token.GetToken(), "--join-address", f.server.apiAddress()); err != nil {
 			return errors.Join(err, s.log.Close())
 		}
+		s.web = f.server.web
 		f.followers = append(f.followers, s)
 	}
 	if err := f.server.connect(f.followers...); err != nil {
 		return err
 	}
-	return f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
+	if err := f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
 		for _, s := range f.followers {
 			if !members[s.name()].GetVoter() {
 				return fmt.Errorf("%s does not vote yet", s.name())
 			}
 		}
 		return nil
-	})
+	}); err != nil {
+		return err
+	}
+	return f.spread(ctx)
+}
+
+func (f *fleet) startKilled(ctx context.Context) (err error) {
+	for _, s := range f.servers() {
+		if s.killed() {
+			err = errors.Join(err, s.start(ctx))
+		}
+	}
+	return err
 }
 
 // spread cuts the connections of two thirds of the agents, which then prefer the other servers.
@@ -139,18 +141,30 @@ func (f *fleet) spread(ctx context.Context) error {
 	return f.awaitSessions(ctx, all...)
 }
 
-// unreachables collects the machines that were marked unreachable. It must read often, because only the newest events are kept.
-type unreachables struct {
-	after    uint64
-	machines map[string]bool
-}
-
-func (u *unreachables) read(ctx context.Context, s *server) error {
-	request := &provisionrv1.ListEventsRequest{After: u.after, Limit: 10000, FieldSelector: "reason=MachineUnreachable"}
-	list, err := s.api.Events.ListEvents(ctx, request)
-	for _, e := range list.GetEvents() {
-		u.machines[e.GetMachine()] = true
+// followUnreachable collects the IDs of the machines that are marked unreachable until stop is called. It must read often, because only
+// the newest events are kept.
+func (f *fleet) followUnreachable(ctx context.Context) (stop func() (map[string]bool, error), err error) {
+	cluster, err := f.server.api.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
+	if err != nil {
+		return nil, err
 	}
-	u.after = max(u.after, list.GetVersion().GetIndex())
-	return err
+	request := &provisionrv1.ListEventsRequest{After: cluster.GetVersion().GetIndex(), Limit: 10000, FieldSelector: "reason=MachineUnreachable"}
+	machines := map[string]bool{}
+	read := func(ctx context.Context) error {
+		list, err := f.server.api.Events.ListEvents(ctx, request)
+		for _, e := range list.GetEvents() {
+			machines[e.GetMachine()] = true
+		}
+		request.After = max(request.After, list.GetVersion().GetIndex())
+		return err
+	}
+	end := background(ctx, func(ctx context.Context) {
+		for sleep(ctx, time.Second) == nil {
+			_ = read(ctx) // The next read continues from the same place.
+		}
+	})
+	return func() (map[string]bool, error) {
+		end()
+		return machines, read(ctx)
+	}, nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestKeepalivesAreCountedApartHoweverReadsAreCut(t *testing.T) {
@@ -42,4 +43,37 @@ func TestFitFindsALine(t *testing.T) {
 	if mean, slope := fit([]float64{10, 12, 14, 16}); mean != 13 || slope != 2 {
 		t.Errorf("got mean %v and slope %v, want 13 and 2", mean, slope)
 	}
+}
+
+func TestOnlyACountedPlanDifferenceFails(t *testing.T) {
+	for metrics, fails := range map[string]bool{
+		"go_goroutines 9\n": false,
+		"# TYPE " + planDifferences + " counter\n" + planDifferences + " 0\n": false,
+		planDifferences + " 10\n": true,
+		planDifferences + `{of="a"} 0` + "\n" + planDifferences + `{of="b"} 1`: true,
+	} {
+		if err := noDifferences(metrics); (err != nil) != fails {
+			t.Errorf("%q: got %v, want a failure: %t", metrics, err, fails)
+		}
+	}
+}
+
+func Example_levellingOffIsJudgedAfterTheFirstHour() {
+	u := usage{{"brief", "MB", 5}: {7, 7}}
+	leak, level := gauge{"leak", "MB", 5}, gauge{"level", "MB", 5}
+	for minute := range 81 {
+		u[leak] = append(u[leak], float64(30+minute))
+		u[level] = append(u[level], float64(min(minute, 60)))
+	}
+	u.print(newResults(1, 1), time.Minute)
+	// Output:
+	// RESULT fleet_day_brief_first_1x1 7 MB goal none ok
+	// RESULT fleet_day_brief_last_1x1 7 MB goal none ok
+	// RESULT fleet_day_brief_levels_off_measured_1x1 0 figures goal 1 short
+	// RESULT fleet_day_leak_first_1x1 30 MB goal none ok
+	// RESULT fleet_day_leak_last_1x1 110 MB goal none ok
+	// RESULT fleet_day_leak_levels_off_1x1 60 %/h goal 5 short
+	// RESULT fleet_day_level_first_1x1 0 MB goal none ok
+	// RESULT fleet_day_level_last_1x1 60 MB goal none ok
+	// RESULT fleet_day_level_levels_off_1x1 0 %/h goal 5 ok
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -61,19 +62,19 @@ type fleet struct {
 	settings
 	*results
 	server *server
-	// followers are the servers that failover adds.
+	// followers are the servers that failover and day add.
 	followers []*server
 	children  []*child
 	// poolSizes are the desired sizes. Only the first pool grows.
 	poolSizes []int
 	adopted   atomic.Uint32
 	booting   chan struct{}
+	// addresses has the address that each slot was last given.
+	addresses sync.Map
 
 	// emptyKiB is the server's memory before it had machines.
 	emptyKiB float64
-	// bareCPU is what a broadcast costs the bare server, and bareKiB its memory for a client. Both are 0 if it has not run.
-	bareCPU time.Duration
-	bareKiB float64
+	baseline baseline
 	// unfinished is set while the work of a scenario may be left over.
 	unfinished bool
 }
@@ -173,11 +174,11 @@ func (f *fleet) tell(method string, argument any) (err error) {
 }
 
 // forEach stops at the first error.
-func forEach(ctx context.Context, slots []slot, do func(context.Context, slot) error) error {
+func forEach[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
-	for _, s := range slots {
-		group.Go(func() error { return do(ctx, s) })
+	for _, one := range all {
+		group.Go(func() error { return do(ctx, one) })
 	}
 	return group.Wait()
 }
@@ -191,11 +192,20 @@ func (f *fleet) applyFile(ctx context.Context, source string) error {
 	for pool, size := range f.poolSizes {
 		manifest += fmt.Sprintf(poolManifest, poolName(pool), size, managedFile, source)
 	}
+	return f.applyManifest(ctx, manifest)
+}
+
+func (f *fleet) applyManifest(ctx context.Context, manifest string) error {
 	objects, err := client.ParseManifest("bench-fleet.yaml", []byte(manifest))
 	if err != nil {
 		return err
 	}
 	_, err = f.server.api.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: objects})
+	return err
+}
+
+func (f *fleet) scale(ctx context.Context, pool, size int) error {
+	_, err := f.server.api.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: poolName(pool), Size: uint32(size)})
 	return err
 }
 
@@ -217,6 +227,7 @@ func (f *fleet) adopt(ctx context.Context, s slot) error {
 func (f *fleet) claim(ctx context.Context, s slot) (id, userData string, err error) {
 	n := f.adopted.Add(1) + 1 // The gateway is the first.
 	request := &provisionrv1.AdoptMachineRequest{Name: s.String(), Address: fmt.Sprintf("198.19.%d.%d", n/256, n%256)}
+	f.addresses.Store(s, request.Address)
 	if err := until(ctx, pollAtLeast, func() error {
 		adopted, err := f.server.api.Machines.AdoptMachine(ctx, request)
 		id = adopted.GetMachine().GetMetadata().GetName()
@@ -248,30 +259,30 @@ func (f *fleet) boot(ctx context.Context, s slot, userData string) error {
 	return nil
 }
 
-// pollEvery is the least pause between two questions whose answers cost more the larger the fleet is.
-func (f *fleet) pollEvery() time.Duration {
-	return max(pollAtLeast, time.Duration(f.size)*100*time.Microsecond)
-}
-
 // awaitProven waits until every pool has its size and is proven.
 func (f *fleet) awaitProven(ctx context.Context) error {
-	for pool, size := range f.poolSizes {
-		if err := until(ctx, f.pollEvery(), func() error {
-			p, err := f.server.api.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: poolName(pool)})
-			if s := p.GetStatus(); err == nil && (s.GetState() != "ready" || int(s.GetUpToDate()) != size) {
-				return fmt.Errorf("%s has %d of %d proven: %s", poolName(pool), s.GetUpToDate(), size, s.GetMessage())
-			}
-			return err
-		}); err != nil {
+	for pool := range f.poolSizes {
+		if err := f.awaitPool(ctx, pool); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+func (f *fleet) awaitPool(ctx context.Context, pool int) error {
+	size := f.poolSizes[pool]
+	return until(ctx, pollAtLeast, func() error {
+		p, err := f.server.api.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: poolName(pool)})
+		if s := p.GetStatus(); err == nil && (s.GetState() != "ready" || int(s.GetUpToDate()) != size) {
+			return fmt.Errorf("%s has %d of %d proven: %s", poolName(pool), s.GetUpToDate(), size, s.GetMessage())
+		}
+		return err
+	})
+}
+
 // awaitMembers waits until check accepts the servers, by name.
 func (f *fleet) awaitMembers(ctx context.Context, check func(map[string]*provisionrv1.MemberStatus) error) error {
-	return until(ctx, f.pollEvery(), func() error {
+	return until(ctx, pollAtLeast, func() error {
 		list, err := f.server.api.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 		if err != nil {
 			return err

@@ -36,7 +36,7 @@ type settings struct {
 	limit                  time.Duration
 	// nice is the niceness of the agents.
 	nice int
-	// minute is shorter than one in a trial run. Churn has a round in each.
+	// minute is shorter than one in a trial run. The day has a round in each.
 	minute time.Duration
 	rounds int
 }
@@ -65,11 +65,11 @@ func parseFlags() (s settings, err error) {
 	flag.StringVar(&s.profiles, "profiles", "", "directory for the server's profiles and log")
 	flag.IntVar(&s.pools, "pools", 1, "number of pools that share the machines")
 	flag.DurationVar(&s.limit, "limit", 10*time.Minute, "time limit of each scenario")
-	flag.DurationVar(&s.minute, "minute", time.Minute, "length of a minute of idle and churn")
+	flag.DurationVar(&s.minute, "minute", time.Minute, "length of a minute of idle and day")
 	flag.IntVar(&s.nice, "nice", 10, "niceness of the agents")
-	flag.IntVar(&s.rounds, "churn", 60, "minutes of churn")
+	flag.IntVar(&s.rounds, "day", 10, "minutes of the day")
 	sizes := flag.String("sizes", "", "numbers of machines")
-	selected := flag.String("scenarios", "", "scenarios to run (default: all but churn)")
+	selected := flag.String("scenarios", "", "scenarios to run (default: all but day)")
 	flag.Parse()
 	for _, word := range strings.Fields(*sizes) {
 		size, err := strconv.Atoi(word)
@@ -88,18 +88,26 @@ func parseFlags() (s settings, err error) {
 		return s, fmt.Errorf("the server needs %d file descriptors and may have %d: raise ulimit -Hn", needed, descriptors.Max)
 	}
 	if s.rounds < minRounds || s.minute <= 0 || s.minute > time.Minute {
-		return s, fmt.Errorf("churn needs at least %d minutes, and a minute must last between 0 and 60 s", minRounds)
+		return s, fmt.Errorf("the day needs at least %d minutes, and a minute must last between 0 and 60 s", minRounds)
 	}
 	var known []string
 	for _, one := range scenarios() {
 		known = append(known, one.name)
 	}
 	if s.scenarios = strings.Fields(*selected); len(s.scenarios) == 0 {
-		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "churn" })
+		s.scenarios = slices.DeleteFunc(slices.Clone(known), func(name string) bool { return name == "day" })
 	}
 	for _, name := range s.scenarios {
 		if !slices.Contains(known, name) {
 			return s, fmt.Errorf("there is no scenario %q: choose from %s", name, strings.Join(known, " "))
+		}
+	}
+	if slices.Contains(s.scenarios, "day") && (s.pools < 2 || s.sizes[0]/s.pools < minDayPool) {
+		return s, fmt.Errorf("the day needs at least 2 pools of %d machines: set POOLS and SIZES", minDayPool)
+	}
+	for _, compared := range []string{"file", "memory", "restart"} {
+		if slices.Contains(s.scenarios, compared) {
+			s.scenarios = append(s.scenarios, "bare")
 		}
 	}
 	if s.profiles != "" {
@@ -110,15 +118,16 @@ func parseFlags() (s settings, err error) {
 
 func run(ctx context.Context, s settings) error {
 	var all []*results
+	var failures error
 	for _, size := range s.sizes {
 		r := newResults(size, s.pools)
 		if err := runSize(ctx, s, r); err != nil {
 			return err
 		}
-		all = append(all, r)
+		all, failures = append(all, r), errors.Join(failures, r.failure)
 	}
 	printGrowth(all)
-	return nil
+	return failures
 }
 
 // runSize runs the scenarios on a new cluster. One that fails is short, and no error.
@@ -135,7 +144,7 @@ func runSize(ctx context.Context, s settings, r *results) error {
 		}
 		progress("%s: %s", r.label, one.name)
 		limit := s.limit
-		if one.name == "churn" {
+		if one.name == "day" {
 			limit += time.Duration(s.rounds) * s.minute
 		}
 		limited, cancel := context.WithTimeout(ctx, limit)
@@ -144,6 +153,7 @@ func runSize(ctx context.Context, s settings, r *results) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		f.checkPlans(ctx)
 		if err == nil {
 			continue
 		}

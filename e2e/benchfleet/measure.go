@@ -46,10 +46,16 @@ type reading struct {
 	serverCPU, agentsCPU time.Duration
 }
 
-func (f *fleet) read() (reading, error) {
-	r := reading{slots: map[string]Counts{}}
+func (f *fleet) agentsCPU() (sum time.Duration) {
 	for _, c := range f.children {
-		r.agentsCPU += c.cpu()
+		sum += c.cpu()
+	}
+	return sum
+}
+
+func (f *fleet) read() (reading, error) {
+	r := reading{slots: map[string]Counts{}, agentsCPU: f.agentsCPU()}
+	for _, c := range f.children {
 		if err := c.Call("Agents.Count", true, &r.slots); err != nil {
 			return r, fmt.Errorf("cannot reach a process of agents: %w", err)
 		}
@@ -101,10 +107,13 @@ func (f *fleet) measure(ctx context.Context, work func(context.Context) error) (
 	var p probes
 	c, err := f.count(ctx, func(ctx context.Context) (err error) {
 		began := time.Now()
-		if p, err = f.probing(ctx, work); err != nil {
+		p, err = f.probing(ctx, func(ctx context.Context) error {
+			defer func() { wall = time.Since(began) }()
+			return work(ctx)
+		})
+		if err != nil {
 			return err
 		}
-		wall = time.Since(began)
 		return f.awaitQuiet(ctx)
 	})
 	if err != nil {
@@ -142,10 +151,10 @@ func (f *fleet) awaitQuiet(ctx context.Context) error {
 	}
 }
 
-// goals are the limits of a scenario's counts.
-type goals struct{ commands, converged, bytesToEach float64 }
+// goals are the limits of a scenario's figures.
+type goals struct{ seconds, commands, converged, bytesToEach float64 }
 
-func noGoals() goals { return goals{noGoal, noGoal, noGoal} }
+func noGoals() goals { return goals{noGoal, noGoal, noGoal, noGoal} }
 
 // printCost prints the figures that all scenarios have. The bytes are divided among a number of machines.
 func (f *fleet) printCost(name string, c *cost, g goals, machines int) {
@@ -154,7 +163,7 @@ func (f *fleet) printCost(name string, c *cost, g goals, machines int) {
 		data, keepalives, most = data+counts.Data, keepalives+counts.Keepalives, max(most, counts.Data)
 	}
 	f.cpu[name] = c.serverCPU.Seconds()
-	f.print(name+"_time", c.wall.Seconds(), "s", noGoal)
+	f.print(name+"_time", c.wall.Seconds(), "s", g.seconds)
 	f.print(name+"_server_cpu", c.serverCPU.Seconds(), "s", noGoal)
 	f.print(name+"_agents_cpu", c.agentsCPU.Seconds(), "s", noGoal)
 	f.printCounter(name, c, "entries", noGoal)
@@ -196,9 +205,7 @@ func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 	}
 	agents := f.children[0]
 	started := agents.Call("Agents.StartProfile", true, nil)
-	sampling, cancel := context.WithCancel(ctx)
-	var sampler sync.WaitGroup
-	sampler.Go(func() {
+	end := background(ctx, func(sampling context.Context) {
 		for part, tick := 1, time.Tick(2*time.Second); sampling.Err() == nil; part++ {
 			file := filepath.Join(f.profiles, fmt.Sprintf("%s-%s-%03d.pprof", f.label, name, part))
 			if err := f.server.profile(ctx, "cpu", file, "--duration", "2s"); err != nil {
@@ -208,8 +215,7 @@ func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 		}
 	})
 	return func() {
-		cancel()
-		sampler.Wait()
+		end()
 		file := filepath.Join(f.profiles, fmt.Sprintf("%s-agents-%s.pprof", f.label, name))
 		if err := cmp.Or(started, agents.Call("Agents.SaveProfile", file, nil)); err != nil {
 			progress("cannot profile the agents: %v", err)
@@ -217,12 +223,20 @@ func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 	}
 }
 
-// profileHeap makes the server collect its garbage, and keeps the profile if profiles are wanted.
-func (f *fleet) profileHeap(ctx context.Context, name string) error {
-	return f.server.profile(ctx, "heap", filepath.Join(cmp.Or(f.profiles, f.serverDir), f.label+"-"+name+".pprof"))
+// background runs loops until stop is called, which waits for them.
+func background(ctx context.Context, loops ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, loop := range loops {
+		running.Go(func() { loop(ctx) })
+	}
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
-// until repeats try until it succeeds. The pauses grow to a tenth of the time so far, so that asking adds little to the server's work.
+// until repeats try until it succeeds. The pauses grow to a hundredth of the time so far, which bounds what they add to it.
 func until(ctx context.Context, pause time.Duration, try func() error) error {
 	began, told := time.Now(), time.Now()
 	for {
@@ -234,7 +248,7 @@ func until(ctx context.Context, pause time.Duration, try func() error) error {
 			told = time.Now()
 			progress("  %v", err)
 		}
-		if late := sleep(ctx, max(pause, time.Since(began)/10)); late != nil {
+		if late := sleep(ctx, max(pause, time.Since(began)/100)); late != nil {
 			return fmt.Errorf("%w: %w", late, err)
 		}
 	}

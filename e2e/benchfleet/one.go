@@ -32,14 +32,14 @@ func (f *fleet) replace(ctx context.Context) error {
 }
 
 func oneMachineGoals() goals {
-	return goals{commands: 50, converged: 10, bytesToEach: 200}
+	return goals{seconds: noGoal, commands: 50, converged: 10, bytesToEach: 200}
 }
 
 // grow adds a machine to the first pool.
 func (f *fleet) grow(ctx context.Context, name string, g goals) error {
 	added := slot{0, f.poolSizes[0] + 1}
 	return f.changeOne(ctx, name, g, added, func(ctx context.Context) error {
-		_, err := f.server.api.Pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: poolName(0), Size: uint32(added.index)})
+		err := f.scale(ctx, 0, added.index)
 		if err == nil {
 			f.poolSizes[0]++
 		}
@@ -67,7 +67,7 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 		if lastHeard, err = f.awaitHeard(ctx, s); err != nil {
 			return err
 		}
-		return f.awaitProven(ctx)
+		return f.awaitPool(ctx, s.pool)
 	})
 	if err != nil {
 		return err
@@ -93,20 +93,20 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 
 // awaitHeard waits until all machines of a slot's pool have seen the expected peer ready, and returns when the last did.
 func (f *fleet) awaitHeard(ctx context.Context, of slot) (last time.Time, err error) {
-	err = until(ctx, f.pollEvery(), func() error {
-		now, err := f.read()
-		if err != nil {
-			return err
-		}
-		for index := range f.poolSizes[of.pool] {
-			s := slot{of.pool, index + 1}
-			heard := now.slots[s.String()].Heard
-			if heard == 0 {
-				return fmt.Errorf("%s has not heard that %s is ready", s, of)
+	err = until(ctx, pollAtLeast, func() error {
+		missing := f.poolSizes[of.pool]
+		for _, c := range f.children {
+			var h Heard
+			if err := c.Call("Agents.Heard", true, &h); err != nil {
+				return err
 			}
-			if at := time.Unix(0, heard); at.After(last) {
+			missing -= h.Machines
+			if at := time.Unix(0, h.Last); at.After(last) {
 				last = at
 			}
+		}
+		if missing > 0 {
+			return fmt.Errorf("%d machines have not heard that %s is ready", missing, of)
 		}
 		return nil
 	})

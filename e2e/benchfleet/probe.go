@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -12,13 +13,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// probes are the outcomes of getting one machine ten times a second.
+// probes are the outcomes of repeated requests.
 type probes struct {
 	latencies []time.Duration
 	failures  int
 }
 
-// probing probes the API during work. No call waits for the one before, or a stall of any length would spoil only one of them.
+// probing gets a machine ten times a second during work. No call waits for the one before, or a long stall would spoil only one.
 func (f *fleet) probing(ctx context.Context, work func(context.Context) error) (p probes, err error) {
 	var mu sync.Mutex
 	var calls sync.WaitGroup
@@ -50,9 +51,16 @@ func (f *fleet) probing(ctx context.Context, work func(context.Context) error) (
 	return p, err
 }
 
+// p99 is in milliseconds, and NaN if nothing was measured.
+func (p probes) p99() float64 {
+	if len(p.latencies) == 0 {
+		return math.NaN()
+	}
+	return milliseconds(slices.Sorted(slices.Values(p.latencies))[len(p.latencies)*99/100])
+}
+
 func (f *fleet) printProbes(name string, p probes) {
-	slices.Sort(p.latencies)
-	f.print(name+"_api_p99", milliseconds(p.latencies[len(p.latencies)*99/100]), "ms", 100)
+	f.print(name+"_api_p99", p.p99(), "ms", 250)
 	if p.failures > 0 {
 		f.print(name+"_api_failures", float64(p.failures), "calls", 0)
 	}

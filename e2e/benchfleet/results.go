@@ -22,6 +22,8 @@ type results struct {
 	beyondIdle map[string]estimate
 	// serverKiB is the server's memory with all agents, or 0 if it was not measured.
 	serverKiB float64
+	// failure is the first reason why the benchmark fails, whatever its figures.
+	failure error
 }
 
 func newResults(size, pools int) *results {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -18,7 +19,7 @@ type scenario struct {
 }
 
 // scenarios are in the order in which they run. The template makes every later change dearer, until failover removes it.
-// After a restart, agents go on reporting for minutes. Failover is last, because it kills the server that the others measure.
+// After a restart, agents go on reporting for minutes. Failover and day are last, because the others measure a single server.
 func scenarios() []scenario {
 	return []scenario{
 		{"bare", (*fleet).bare, false},
@@ -32,10 +33,10 @@ func scenarios() []scenario {
 		{"scrape", (*fleet).scrape, true},
 		{"idle", (*fleet).idle, true},
 		{"memory", (*fleet).memory, false},
-		{"churn", (*fleet).churn, false},
 		{"template", (*fleet).template, true},
 		{"restart", (*fleet).restart, false},
 		{"failover", (*fleet).failover, false},
+		{"day", (*fleet).day, false},
 	}
 }
 
@@ -79,11 +80,10 @@ func (f *fleet) file(ctx context.Context) error {
 		return err
 	}
 	g := noGoals()
-	g.commands = float64(2 * len(c.slots))
+	g.seconds, g.commands = 15, float64(2*len(c.slots))
 	f.printCost("file", c, g, len(c.slots))
-	if f.bareCPU > 0 {
-		f.print("file_cpu_to_bare", float64(c.serverCPU)/float64(f.bareCPU), "x", 5)
-	}
+	f.print("file_cpu_to_broadcast_and_write", float64(c.serverCPU)/float64(f.baseline.broadcastCPU), "x", noGoal)
+	f.print("file_time_to_broadcast_and_write", float64(c.wall)/float64(f.baseline.broadcast), "x", noGoal)
 	return nil
 }
 
@@ -165,7 +165,7 @@ func (f *fleet) idle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 5)
+	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 3)
 	f.printCounter("idle", c, "plans", 0)
 	return nil
 }
@@ -182,19 +182,18 @@ func (f *fleet) memory(ctx context.Context) error {
 	f.print("memory_stacks_per_agent", stacks/1024/float64(f.size), "KiB", noGoal)
 	each := (f.serverKiB - f.emptyKiB) / float64(f.size)
 	f.print("memory_per_agent", each, "KiB", noGoal)
-	if f.bareKiB > 0 {
-		f.print("memory_to_bare", each/f.bareKiB, "x", 2)
-	}
+	f.print("memory_to_bare", each/f.baseline.clientKiB, "x", 2)
 	if f.profiles == "" {
 		return nil
 	}
-	return f.profileHeap(ctx, "heap")
+	return f.server.profile(ctx, "heap", filepath.Join(f.profiles, f.label+"-heap.pprof"))
 }
 
 // restart kills the server and starts it at once.
 func (f *fleet) restart(ctx context.Context) error {
+	f.checkPlans(ctx)
+	agentsCPU, killed := f.agentsCPU(), time.Now()
 	f.server.kill()
-	killed := time.Now()
 	if err := f.server.bootstrap(ctx); err != nil {
 		return err
 	}
@@ -211,8 +210,10 @@ func (f *fleet) restart(ctx context.Context) error {
 	}
 	f.cpu["restart"] = f.server.cpu().Seconds()
 	f.print("restart_server_cpu", f.cpu["restart"], "s", noGoal)
+	f.print("restart_agents_cpu", (f.agentsCPU() - agentsCPU).Seconds(), "s", noGoal)
 	f.printProbes("restart", p)
-	f.print("restart_all_back_after", back.Seconds(), "s", 60)
+	f.print("restart_all_back_after", back.Seconds(), "s", noGoal)
+	f.print("restart_to_bare_handshakes", float64(back)/float64(f.baseline.handshakes), "x", 2)
 	list, err := f.server.api.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{})
 	if err != nil {
 		return err

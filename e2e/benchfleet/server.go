@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
 
 	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -58,7 +59,7 @@ func (s *server) start(ctx context.Context, flags ...string) (err error) {
 		return err
 	}
 	for _, err := os.Stat(ready); err != nil; _, err = os.Stat(ready) {
-		if err := errors.Join(sleep(ctx, pollAtLeast), s.alive()); err != nil {
+		if err := errors.Join(sleep(ctx, 10*time.Millisecond), s.alive()); err != nil {
 			s.kill()
 			log, _ := os.ReadFile(s.log.Name())
 			return errors.Join(err, fmt.Errorf("the server does not serve; its log ends with:\n%s", log[max(0, len(log)-2000):]))
@@ -107,9 +108,11 @@ func (s *server) disconnect() {
 	}
 }
 
+func (s *server) killed() bool { return s.cmd == nil || s.cmd.ProcessState != nil }
+
 // kill may be repeated.
 func (s *server) kill() {
-	if s.cmd != nil && s.cmd.ProcessState == nil {
+	if !s.killed() {
 		s.peakKiB = max(s.peakKiB, s.kib("VmHWM"))
 		s.process.kill()
 	}
@@ -146,4 +149,16 @@ func (s *server) profile(ctx context.Context, kind, file string, flags ...string
 		return fmt.Errorf("cannot save %s: %w: %s", file, err, out)
 	}
 	return nil
+}
+
+// metrics asks until the server answers.
+func (s *server) metrics(ctx context.Context) (text string, err error) {
+	if err := s.alive(); err != nil {
+		return "", err
+	}
+	err = until(ctx, time.Second, func() error {
+		text, err = s.get(ctx, "/metrics")
+		return err
+	})
+	return text, err
 }

@@ -2,8 +2,12 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
+	"os"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -24,6 +28,34 @@ type countedConn struct {
 	// header has the start of the next record, and rest counts the bytes that the current one lacks.
 	header []byte
 	rest   int
+	silent atomic.Bool
+}
+
+// silence drops all packets in both directions. The returned copy of the socket keeps Close from telling the peer.
+func (c *countedConn) silence() (*os.File, error) {
+	c.silent.Store(true)
+	socket, err := c.Conn.(*net.TCPConn).File()
+	if err != nil {
+		return nil, err
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return socket, err
+	}
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	closed := raw.Control(func(fd uintptr) {
+		err = errors.Join(
+			unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll),
+			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_KEEPALIVE, 0))
+	})
+	return socket, errors.Join(closed, err)
+}
+
+func (c *countedConn) Write(p []byte) (int, error) {
+	if c.silent.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
 }
 
 func (c *countedConn) Read(p []byte) (int, error) {

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"context"
+	"regexp"
+	"time"
+)
+
+// consolePause is PAUSE in the console's live.js.
+const consolePause = 300 * time.Millisecond
+
+// browse keeps the console's overview open until ctx ends, with the requests that live.js makes. After a failure it turns to the next server.
+func (f *fleet) browse(ctx context.Context) (pages probes) {
+	refresh, servers := regexp.MustCompile(`data-seconds="(\d+)"\s+data-after="(\d+)"`), f.servers()
+	for {
+		s, began := servers[pages.failures%len(servers)], time.Now()
+		page, err := s.get(ctx, "/")
+		took := time.Since(began)
+		if sleep(ctx, consolePause) != nil {
+			return pages
+		}
+		found := refresh.FindStringSubmatch(page)
+		if err != nil || found == nil {
+			pages.failures++
+			continue
+		}
+		pages.latencies = append(pages.latencies, took)
+		_, _ = s.get(ctx, "/changes?seconds="+found[1]+"&after="+found[2]) // However the wait ends, the page is fetched again.
+	}
+}

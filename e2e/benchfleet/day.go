@@ -1,0 +1,216 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+)
+
+const (
+	// leaderRound is the round in which the leader is killed. Trends begin after it, and minRounds leaves them two samples.
+	leaderRound = 1
+	minRounds   = leaderRound + 3
+	// minDayPool leaves a pool healthy machines while others are dead or scaled away.
+	minDayPool = 20
+)
+
+// busyDay has a round in each minute. Even pools get rollouts and odd ones are scaled, so that no apply undoes a resize.
+type busyDay struct {
+	*fleet
+	names *names
+	usage usage
+	// mortal has the living machines that no resize touches, in the order in which they die.
+	mortal chan slot
+
+	mu sync.Mutex
+	// noticed has the time until each dead machine was unreachable, by ID.
+	noticed map[string]time.Duration
+}
+
+func (f *fleet) day(ctx context.Context) error {
+	if err := f.growCluster(ctx); err != nil {
+		return err
+	}
+	d := &busyDay{fleet: f, names: newNames(f), usage: usage{}, noticed: map[string]time.Duration{}}
+	mortal := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.index > d.scaledDown(s.pool) })
+	d.mortal = make(chan slot, len(mortal))
+	for _, n := range rand.New(rand.NewPCG(1, 1)).Perm(len(mortal)) {
+		d.mortal <- mortal[n]
+	}
+	unreachable, err := f.followUnreachable(ctx)
+	if err != nil {
+		return err
+	}
+	var pages probes
+	began := time.Now()
+	stop := background(ctx, d.names.run, func(ctx context.Context) { pages = f.browse(ctx) })
+	p, err := f.probing(ctx, d.work)
+	stop()
+	marked, unread := unreachable()
+	// What was seen matters most if the day did not finish.
+	d.names.print()
+	f.printProbes("day", p)
+	f.print("day_console_pages", float64(len(pages.latencies)), "pages", noGoal)
+	f.print("day_console_p99", pages.p99(), "ms", noGoal)
+	f.print("day_console_failures", float64(pages.failures), "pages", noGoal)
+	if err := errors.Join(err, unread); err != nil {
+		return err
+	}
+	var slowest time.Duration
+	for id, after := range d.noticed {
+		delete(marked, id)
+		slowest = max(slowest, after)
+	}
+	f.print("day_time", time.Since(began).Seconds(), "s", noGoal)
+	f.print("day_healthy_unreachable", float64(len(marked)), "machines", 0)
+	f.print("day_died", float64(len(d.noticed)), "machines", noGoal)
+	f.print("day_deaths_noticed_within", slowest.Seconds(), "s", noGoal)
+	d.usage.print(f.results, f.minute)
+	return nil
+}
+
+// work runs all rounds, and waits until the fleet is whole and proven again. The kinds of work do not wait for each other.
+func (d *busyDay) work(ctx context.Context) error {
+	group, working := errgroup.WithContext(ctx)
+	deaths := func(ctx context.Context, _ int) error {
+		for range max(1, d.size/1000) {
+			group.Go(func() error { return d.killAndReplace(ctx) })
+		}
+		return nil
+	}
+	began := time.Now()
+	for _, step := range []func(context.Context, int) error{d.rollOut, d.resize, deaths, d.tendServers} {
+		group.Go(func() error {
+			for round := range d.rounds {
+				if err := step(working, round); err != nil {
+					return err
+				}
+				if err := sleep(working, time.Until(began.Add(time.Duration(round+1)*d.minute))); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return d.awaitProven(ctx)
+}
+
+// poolsOf returns a tenth of all pools, taken in turn from the even or the odd ones.
+func (d *busyDay) poolsOf(round, parity int) (pools []int) {
+	count := max(1, d.pools/10)
+	for n := range count {
+		pools = append(pools, (round*count+n)%(d.pools/2)*2+parity)
+	}
+	return pools
+}
+
+func (d *busyDay) rollOut(ctx context.Context, round int) error {
+	source := fmt.Sprint(plainFile("d"), round)
+	return forEach(ctx, d.poolsOf(round, 0), func(ctx context.Context, pool int) error {
+		manifest := fmt.Sprintf(poolManifest, poolName(pool), d.poolSizes[pool], managedFile, source)
+		return until(ctx, time.Second, func() error { return d.applyManifest(ctx, manifest) })
+	})
+}
+
+func (d *busyDay) scaledDown(pool int) int { return d.poolSizes[pool] - d.poolSizes[pool]/20 }
+
+// resize scales pools down, and up again as soon as the machines have left.
+func (d *busyDay) resize(ctx context.Context, round int) error {
+	return forEach(ctx, d.poolsOf(round, 1), func(ctx context.Context, pool int) error {
+		var changed []slot
+		for index := d.scaledDown(pool) + 1; index <= d.poolSizes[pool]; index++ {
+			changed = append(changed, slot{pool, index})
+			d.names.ignore(slot{pool, index})
+		}
+		scale := func(size int, then func(context.Context, slot) error) error {
+			if err := until(ctx, time.Second, func() error { return d.scale(ctx, pool, size) }); err != nil {
+				return err
+			}
+			return forEach(ctx, changed, then)
+		}
+		if err := scale(d.scaledDown(pool), d.names.awaitGone); err != nil {
+			return err
+		}
+		return scale(d.poolSizes[pool], d.refill)
+	})
+}
+
+// killAndReplace deletes the dead machine once it is unreachable, as its operator would: a static provider repairs nothing.
+func (d *busyDay) killAndReplace(ctx context.Context) error {
+	var s slot
+	select {
+	case s = <-d.mortal:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { d.mortal <- s }()
+	d.names.ignore(s)
+	if err := d.childOf(s).Call("Agents.Kill", s.String(), nil); err != nil {
+		return err
+	}
+	died := time.Now()
+	id, err := d.awaitPhase(ctx, s, provisionrv1.Phase_PHASE_UNREACHABLE)
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	d.noticed[id] = time.Since(died)
+	d.mu.Unlock()
+	if err := until(ctx, time.Second, func() error { return d.delete(ctx, s) }); err != nil {
+		return err
+	}
+	return d.refill(ctx, s)
+}
+
+// refill gives a slot a new machine, which counts as healthy from when it is ready.
+func (d *busyDay) refill(ctx context.Context, s slot) error {
+	if err := d.adopt(ctx, s); err != nil {
+		return err
+	}
+	if _, err := d.awaitPhase(ctx, s, provisionrv1.Phase_PHASE_READY); err != nil {
+		return err
+	}
+	d.names.expect(s)
+	return nil
+}
+
+func (d *busyDay) awaitPhase(ctx context.Context, s slot, want provisionrv1.Phase) (id string, err error) {
+	err = until(ctx, time.Second, func() error {
+		m, err := d.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: s.String()})
+		if got := m.GetStatus().GetPhase(); err == nil && got != want {
+			return fmt.Errorf("%s is in %v, not yet in %v", s, got, want)
+		}
+		id = m.GetMetadata().GetName()
+		return err
+	})
+	return id, err
+}
+
+// tendServers kills the leader amid one round's changes, for half a minute. In later rounds it samples the servers.
+func (d *busyDay) tendServers(ctx context.Context, round int) error {
+	progress("  minute %d of %d", round+1, d.rounds)
+	switch {
+	case round < leaderRound:
+		return nil
+	case round > leaderRound:
+		return d.usage.sample(ctx, d.servers())
+	}
+	if _, err := d.killLeader(ctx); err != nil {
+		return err
+	}
+	if err := sleep(ctx, d.minute/2); err != nil {
+		return err
+	}
+	return d.startKilled(ctx)
+}

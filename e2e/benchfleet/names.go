@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+// queriesPerTick makes 1,000 queries a second, which is the default rate limit of one server.
+const queriesPerTick = 100
+
+// names asks the servers' DNS for the name of every healthy machine, again and again.
+type names struct {
+	fleet *fleet
+	// healthy has the address of each slot whose name must resolve.
+	healthy sync.Map
+
+	lost                map[slot]bool
+	queries, unanswered int
+	longestSweep        time.Duration
+}
+
+func newNames(f *fleet) *names {
+	n := &names{fleet: f, lost: map[slot]bool{}}
+	for _, s := range f.slots() {
+		n.expect(s)
+	}
+	return n
+}
+
+func (n *names) expect(s slot) {
+	address, _ := n.fleet.addresses.Load(s)
+	n.healthy.Store(s, address)
+}
+
+func (n *names) ignore(s slot) { n.healthy.Delete(s) }
+
+func (n *names) run(ctx context.Context) {
+	slots, tick := n.fleet.slots(), time.Tick(100*time.Millisecond)
+	for sweep := 0; ctx.Err() == nil; sweep++ {
+		began := time.Now()
+		for some := range slices.Chunk(slots, min(queriesPerTick, len(slots)/10)) {
+			for _, s := range some {
+				n.check(ctx, s, sweep+s.index)
+			}
+			if ctx.Err() == nil {
+				<-tick
+			}
+		}
+		n.longestSweep = max(n.longestSweep, time.Since(began))
+	}
+}
+
+// check counts an answer only if the machine was healthy both before and after it.
+func (n *names) check(ctx context.Context, s slot, first int) {
+	want, healthy := n.healthy.Load(s)
+	if !healthy {
+		return
+	}
+	got, from, err := n.resolve(ctx, s, first)
+	if still, _ := n.healthy.Load(s); still != want || ctx.Err() != nil {
+		return
+	}
+	n.queries++
+	if err != nil {
+		n.unanswered++
+	} else if got != want && !n.lost[s] {
+		n.lost[s] = true
+		progress("  %s has lost its name: %s answers %q instead of %s", s, from, got, want)
+	}
+}
+
+// resolve returns a slot's address, or "" if it has none. Like a resolver, it believes a denial, and asks the next server after a failure.
+func (n *names) resolve(ctx context.Context, s slot, first int) (address, from string, err error) {
+	query, servers := new(dns.Msg).SetQuestion(s.String()+".provisionr.internal.", dns.TypeA), n.fleet.servers()
+	for try := range servers {
+		at := servers[(first+try)%len(servers)]
+		reply, err := dns.ExchangeContext(ctx, query, at.address()+":53")
+		if err != nil || reply.Rcode != dns.RcodeNameError && (reply.Rcode != dns.RcodeSuccess || reply.Truncated) {
+			continue
+		}
+		for _, record := range reply.Answer {
+			if a, ok := record.(*dns.A); ok {
+				address = a.A.String()
+			}
+		}
+		return address, at.name(), nil
+	}
+	return "", "", fmt.Errorf("no server answers for %s", s)
+}
+
+// awaitGone waits until a slot has no name, which also proves that the queries can see a loss.
+func (n *names) awaitGone(ctx context.Context, s slot) error {
+	return until(ctx, time.Second, func() error {
+		address, _, err := n.resolve(ctx, s, s.index)
+		if address != "" {
+			return fmt.Errorf("%s has not left yet", s)
+		}
+		return err
+	})
+}
+
+func (n *names) print() {
+	n.fleet.print("day_lost_their_name", float64(len(n.lost)), "machines", 0)
+	n.fleet.print("day_dns_queries", float64(n.queries), "queries", noGoal)
+	n.fleet.print("day_dns_unanswered", float64(n.unanswered), "queries", 0)
+	n.fleet.print("day_dns_longest_sweep", n.longestSweep.Seconds(), "s", noGoal)
+}

@@ -1,0 +1,38 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// planDifferences counts how often a server's incremental view differed from a full plan.
+const planDifferences = "provisionr_server_plan_differences_total"
+
+// checkPlans fails the benchmark if a server has counted a difference, or cannot be asked. A kill resets the count, so it comes first.
+func (f *fleet) checkPlans(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	for _, s := range f.servers() {
+		if s.killed() {
+			continue
+		}
+		metrics, err := s.metrics(ctx)
+		if err := cmp.Or(err, noDifferences(metrics)); err != nil && f.failure == nil {
+			f.failure = fmt.Errorf("%s: cannot confirm the plans of %s (PROFILES keeps its log): %w", f.label, s.name(), err)
+			progress("%v", f.failure)
+		}
+	}
+}
+
+// noDifferences accepts the metrics of an older server, which lack the counter.
+func noDifferences(metrics string) error {
+	for line := range strings.SplitSeq(metrics, "\n") {
+		if strings.HasPrefix(line, planDifferences) && !strings.HasSuffix(line, " 0") {
+			return fmt.Errorf("it has missed a change: %s", line)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/server/reconcile/planner"
+)
+
+// minSteady is the least number of samples from which a trend is judged.
+const minSteady = 20
+
+type gauge struct {
+	name, unit string
+	// level is the growth that still counts as none, in percent an hour.
+	level float64
+}
+
+// usage has one sample for each round. It is the sum over the servers, which stays the same when agents or the lead move among them.
+type usage map[gauge][]float64
+
+func (u usage) sample(ctx context.Context, servers []*server) error {
+	sums := map[gauge]float64{}
+	for _, s := range servers {
+		metrics, err := s.metrics(ctx)
+		if err != nil {
+			return err
+		}
+		goroutines, _ := valueOf(metrics, "go_goroutines")
+		descriptors, _ := valueOf(metrics, "process_open_fds")
+		sums[gauge{"goroutines", "goroutines", 2}] += goroutines
+		sums[gauge{"descriptors", "descriptors", 2}] += descriptors
+		sums[gauge{"memory", "MB", 5}] += s.kib("RssAnon") * 1024 / 1e6
+		sums[gauge{"data_folder", "MB", 5}] += folderBytes(filepath.Join(s.dir, "data")) / 1e6
+	}
+	for g, sum := range sums {
+		u[g] = append(u[g], sum)
+	}
+	return nil
+}
+
+// folderBytes leaves out files that vanish meanwhile.
+func folderBytes(dir string) (sum float64) {
+	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			sum += float64(info.Size())
+		}
+		return nil
+	})
+	return sum
+}
+
+// print judges only the samples after the first gone machines were forgotten. Until then the state grows by design.
+func (u usage) print(r *results, minute time.Duration) {
+	growing := int(planner.ForgetAfter / minute)
+	for _, g := range slices.SortedFunc(maps.Keys(u), func(a, b gauge) int { return cmp.Compare(a.name, b.name) }) {
+		name, samples := "day_"+g.name, u[g]
+		progress("  %s by minute: %.0f", g.name, samples)
+		r.print(name+"_first", samples[0], g.unit, noGoal)
+		r.print(name+"_last", samples[len(samples)-1], g.unit, noGoal)
+		if len(samples) < growing+minSteady {
+			r.refuse(name+"_levels_off", fmt.Sprintf("that takes DAY=%d", leaderRound+1+growing+minSteady))
+			continue
+		}
+		mean, slope := fit(samples[growing:])
+		r.printSigned(name+"_levels_off", 100*slope/mean/minute.Hours(), "%/h", g.level)
+	}
+}
