@@ -20,12 +20,14 @@ type rack struct {
 	*dev  // It starts no server: only its command line and context file are used.
 	t     *testing.T
 	hosts map[int]*bare
+	// program is the workstation's.
+	program string
 	// said is all that the commands have printed.
 	said string
 }
 
 func newRack(t *testing.T, owner string, size int) *rack {
-	r := &rack{dev: newDev(t), t: t, hosts: map[int]*bare{}}
+	r := &rack{dev: newDev(t), t: t, hosts: map[int]*bare{}, program: binary("provisionr")}
 	network := prepareBare(t, owner, "")
 	output(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", r.path("key"))
 	key := strings.TrimSpace(string(read(t, r.path("key.pub"))))
@@ -82,7 +84,7 @@ const (
 )
 
 func (r *rack) command(ref string, more ...string) *exec.Cmd {
-	cmd := exec.CommandContext(r.t.Context(), binary("provisionr"), append(doctest.Args(r.t, ref), "--yes")...)
+	cmd := exec.CommandContext(r.t.Context(), r.program, append(doctest.Args(r.t, ref), "--yes")...)
 	cmd.Args, cmd.Dir, cmd.Env = append(cmd.Args, more...), r.dir, r.env()
 	return cmd
 }

@@ -32,6 +32,14 @@ func TestProduction(t *testing.T) {
 		dist = t.TempDir()
 		output(t, "sh", "-c", `cd "$0" && `+doctest.Line(t, "production.md: make release", "amd64", runtime.GOARCH+" DIST="+dist), repo)
 	}
+	t.Run("cluster up from the archives", func(t *testing.T) {
+		r := newRack(t, "t-archive", 1)
+		r.list("- {name: s2", "#", "- {name: s3", "#")
+		output(t, "sh", "-c", `tar -xzf "$0"/provisionr-cli_*_linux_"$1".tar.gz -C "$2" --strip-components=1`, dist, runtime.GOARCH, r.dir)
+		r.program = r.path("bin/provisionr")
+		r.refused(clusterUp, "give --release")
+		r.run(clusterUp, "1 healthy server", "--release", dist)
+	})
 	s := newSite(t, dist)
 	s1, s2, s3, machine := s.host(1), s.host(2), s.host(3), s.host(11)
 
