@@ -1,11 +1,9 @@
 package host
 
 import (
-	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -14,9 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// maxRead bounds the size of a file that ReadFile accepts.
-const maxRead = 64 << 20
 
 // Attributes of a written file.
 type Attributes struct {
@@ -39,30 +34,6 @@ func (h Host) Open() (*os.Root, error) {
 		return nil, fmt.Errorf("cannot open root %s: %w", h.Root, err)
 	}
 	return root, nil
-}
-
-// ReadFile returns the content of the file at an absolute path, at most 64 MiB. It follows symbolic links within the root. A pipe
-// without a writer is empty.
-func (h Host) ReadFile(name string) ([]byte, error) {
-	root, err := h.Open()
-	if err != nil {
-		return nil, err
-	}
-	defer root.Close()
-	f, err := root.OpenFile(relative(h.Resolve(name)), os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	var b bytes.Buffer
-	b.Grow(os.Getpagesize()) // many files in /proc/sys answer only the first read
-	if _, err := b.ReadFrom(io.LimitReader(f, maxRead+1)); err != nil {
-		return nil, fmt.Errorf("cannot read %s: %w", name, err)
-	}
-	if b.Len() > maxRead {
-		return nil, fmt.Errorf("cannot read %s: larger than %d bytes", name, maxRead)
-	}
-	return b.Bytes(), nil
 }
 
 // Resolve follows the symbolic links in a path's directories as in a chroot, but not its last element. If that fails,

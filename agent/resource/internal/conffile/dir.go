@@ -8,7 +8,8 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/agent/host"
 )
@@ -35,9 +36,12 @@ func parent(h *host.Host, name string, create bool, owner *host.Owner) (*os.Root
 	return dir, path.Base(clean), nil
 }
 
-// openDir walks to a directory one element at a time: os.Root alone would refuse every absolute link, such as those of
-// update-alternatives(1).
+// openDir opens a directory. It walks a path with links one element at a time: os.Root alone would refuse every absolute link, such as
+// those of update-alternatives(1).
 func openDir(h *host.Host, name string, create bool, owner *host.Owner) (*os.Root, error) {
+	if dir, err := openDirDirect(h, name); err == nil || errors.Is(err, fs.ErrNotExist) && !create {
+		return dir, err
+	}
 	cur, err := h.Open()
 	if err != nil {
 		return nil, err
@@ -52,6 +56,28 @@ func openDir(h *host.Host, name string, create bool, owner *host.Owner) (*os.Roo
 		return nil, errors.Join(fmt.Errorf("cannot open directory %s: %w", name, err), w.cur.Close())
 	}
 	return w.cur, nil
+}
+
+// openDirDirect opens a directory whose path has no links.
+func openDirDirect(h *host.Host, name string) (*os.Root, error) {
+	f, err := h.OpenDirect(name, unix.O_PATH|unix.O_DIRECTORY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	// An os.Root can only be opened by name, and a link may have got into the path meanwhile. The slash admits only a directory.
+	dir, err := os.OpenRoot(f.Name() + "/")
+	if err != nil {
+		return nil, host.ErrIndirect
+	}
+	if opened, err := dir.Stat("."); err != nil || !os.SameFile(info, opened) {
+		return nil, errors.Join(host.ErrIndirect, dir.Close())
+	}
+	return dir, nil
 }
 
 // walk is a path resolution in progress. The elements in done contain no link and lead to cur; those in todo remain.
@@ -147,16 +173,22 @@ func elements(name string) []string {
 
 // Open opens a file for reading, and follows links as Read does. It does not block on a pipe.
 func Open(h *host.Host, name string) (*os.File, error) {
+	if f, err := h.OpenDirect(name, host.ReadFlags); !errors.Is(err, host.ErrIndirect) {
+		return f, err
+	}
 	dir, base, err := Parent(h, name, false)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	return dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
+	return dir.OpenFile(base, host.ReadFlags, 0)
 }
 
 // OpenDir opens a directory, and follows links as Parent does.
 func OpenDir(h *host.Host, name string) (*os.File, error) {
+	if f, err := h.OpenDirect(name, unix.O_RDONLY|unix.O_DIRECTORY); !errors.Is(err, host.ErrIndirect) {
+		return f, err
+	}
 	dir, err := openDir(h, name, false, nil)
 	if err != nil {
 		return nil, err
@@ -168,10 +200,10 @@ func OpenDir(h *host.Host, name string) (*os.File, error) {
 // Read returns up to max+1 bytes of a file, so that callers can detect a larger one. If the file is a symbolic link, its target must
 // be within the link's directory.
 func Read(h *host.Host, name string, max int64) ([]byte, error) {
-	dir, base, err := Parent(h, name, false)
+	file, err := Open(h, name)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}
-	defer dir.Close()
-	return read(dir, base, name, max)
+	defer file.Close()
+	return host.ReadAtMost(file, name, max+1)
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"syscall"
@@ -175,16 +174,10 @@ func Apply(h *host.Host, f *File) error {
 func Remove(h *host.Host, name string) error { return Apply(h, &File{Path: name, Absent: true}) }
 
 func read(dir *os.Root, base, name string, max int64) ([]byte, error) {
-	// O_NONBLOCK: opening a pipe that took the file's place must not wait for a writer.
-	file, err := dir.OpenFile(base, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOCTTY, 0)
+	file, err := dir.OpenFile(base, host.ReadFlags, 0)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", name, err)
 	}
 	defer file.Close()
-	var b bytes.Buffer
-	b.Grow(os.Getpagesize()) // many files in /proc/sys answer only the first read
-	if _, err := io.Copy(&b, io.LimitReader(file, max+1)); err != nil {
-		return nil, fmt.Errorf("cannot read %s: %w", name, err)
-	}
-	return b.Bytes(), nil
+	return host.ReadAtMost(file, name, max+1)
 }

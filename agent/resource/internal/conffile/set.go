@@ -7,6 +7,8 @@ import (
 	"slices"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
@@ -135,6 +137,13 @@ func Stat(h *host.Host, name string) (syscall.Stat_t, error) {
 	var st syscall.Stat_t
 	if path.Clean("/"+name) == "/" {
 		err := syscall.Stat(h.Root, &st)
+		return st, err
+	}
+	if f, err := h.OpenDirect(name, unix.O_PATH|unix.O_NOFOLLOW); err == nil {
+		defer f.Close()
+		err = syscall.Fstat(int(f.Fd()), &st)
+		return st, err
+	} else if errors.Is(err, fs.ErrNotExist) {
 		return st, err
 	}
 	dir, _, info, err := lookup(h, name)

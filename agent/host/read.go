@@ -1,0 +1,80 @@
+package host
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxRead bounds the size of a file that ReadFile accepts.
+const maxRead = 64 << 20
+
+// ReadFlags open a file for reading, without waiting for a writer if it is a pipe.
+const ReadFlags = os.O_RDONLY | unix.O_NONBLOCK | unix.O_NOCTTY
+
+// ErrIndirect means that a path must be resolved one element at a time.
+var ErrIndirect = errors.New("the path cannot be opened directly")
+
+// OpenDirect opens an absolute path that has no symbolic links with one system call, where os.Root takes several for each element.
+// Its error is fs.ErrNotExist or else ErrIndirect, as it always is on kernels without openat2(2).
+func (h Host) OpenDirect(name string, flags int) (*os.File, error) {
+	if h.Root == "" || strings.Contains(name, "..") {
+		return nil, ErrIndirect
+	}
+	full := path.Join(h.Root, name)
+	fd, err := unix.Openat2(unix.AT_FDCWD, full, &unix.OpenHow{Flags: uint64(flags | unix.O_CLOEXEC), Resolve: unix.RESOLVE_NO_SYMLINKS})
+	switch err {
+	case nil:
+		return os.NewFile(uintptr(fd), full), nil
+	case unix.ENOENT:
+		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	return nil, ErrIndirect
+}
+
+// ReadFile returns the content of the file at an absolute path, at most 64 MiB. It follows symbolic links within the root. A pipe
+// without a writer is empty.
+func (h Host) ReadFile(name string) ([]byte, error) {
+	f, err := h.openFile(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := ReadAtMost(f, name, maxRead+1)
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxRead {
+		return nil, fmt.Errorf("cannot read %s: larger than %d bytes", name, maxRead)
+	}
+	return data, nil
+}
+
+func (h Host) openFile(name string) (*os.File, error) {
+	if f, err := h.OpenDirect(name, ReadFlags); !errors.Is(err, ErrIndirect) {
+		return f, err
+	}
+	root, err := h.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return root.OpenFile(relative(h.Resolve(name)), ReadFlags, 0)
+}
+
+// ReadAtMost returns the first n bytes of a file, or all of a shorter one. The name is for errors.
+func ReadAtMost(f *os.File, name string, n int64) ([]byte, error) {
+	var b bytes.Buffer
+	b.Grow(os.Getpagesize()) // many files in /proc/sys answer only the first read
+	if _, err := b.ReadFrom(io.LimitReader(f, n)); err != nil {
+		return nil, fmt.Errorf("cannot read %s: %w", name, err)
+	}
+	return b.Bytes(), nil
+}
