@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -14,6 +15,35 @@ import (
 // checkedEvery is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
 const checkedEvery = 30 * time.Second
 
+// passedFor is how long checks that have passed are left out of the rounds that await a yes. The next round is then about as far away
+// at most, so they still run within checkedEvery.
+const passedFor = checkedEvery / 3
+
+// stillNo runs only the checks for one or any machine that said no, and reports whether they all do again, so that the others need
+// not run. Most machines of a pool say no for good, yet ask often after a change, since one of them is about to say yes.
+func (p *proofs) stillNo(ctx context.Context) bool {
+	p.checking.Lock()
+	defer p.checking.Unlock()
+	s, at := p.stateToProve()
+	if p.requested.Swap(false) || at.hash == "" || at != p.checked.at || time.Since(p.lastChecked) >= passedFor {
+		return false
+	}
+	var awaited []*agentv1.Check
+	for i, proof := range p.checked.proofs {
+		if proof.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+			return false
+		}
+		if proof.Holds != nil && !*proof.Holds {
+			awaited = append(awaited, s.Pool.GetChecks()[i])
+		}
+	}
+	if len(awaited) == 0 {
+		return false
+	}
+	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: awaited})
+	return err == nil && !slices.ContainsFunc(examined.Outcomes, (*agentv1.CheckOutcome).GetHolds)
+}
+
 // check runs the pool's health checks and reports whether all pass on this machine, including those that need only pass on one.
 func (p *proofs) check(ctx context.Context) bool {
 	p.checking.Lock()
@@ -22,6 +52,7 @@ func (p *proofs) check(ctx context.Context) bool {
 	if s == nil || p.examine == nil || len(s.Pool.GetChecks())+len(p.checked.proofs) == 0 {
 		return true
 	}
+	p.lastChecked = time.Now()
 	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: s.Pool.GetChecks()})
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless

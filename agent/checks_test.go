@@ -69,6 +69,46 @@ func TestChecksLeaveTheFirstRunAloneUnlessItHangs(t *testing.T) {
 	})
 }
 
+func TestAwaitingAYesSparesTheChecksThatPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state := &atomic.Pointer[desired.State]{}
+		pool := &agentv1.PoolComponent{Checks: []*agentv1.Check{{Name: "serves"}, {Name: "leader", On: "one"}}}
+		state.Store(&desired.State{Hash: []byte("h"), Machine: &agentv1.MachineComponent{}, Pool: pool})
+		p := newProofs(instant{}, state, func() moment { return moment{hash: "h"} })
+		p.last = func() *converge.Run { return nil }
+		const elected = 40 * time.Second
+		began, served, runs := time.Now(), time.Now(), map[string]int{}
+		p.examine = func(_ context.Context, _ *desired.State, e *agentv1.Examine) (*agentv1.Examination, error) {
+			if gap := time.Since(served); gap > checkedEvery {
+				t.Errorf("a check that passes did not run for %s", gap)
+			}
+			examined := &agentv1.Examination{}
+			for _, c := range e.Checks {
+				if runs[c.Name]++; c.Name == "serves" {
+					served = time.Now()
+				}
+				examined.Outcomes = append(examined.Outcomes, &agentv1.CheckOutcome{Holds: c.Name == "serves" || time.Since(began) >= elected})
+			}
+			return examined, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		p.done = func(set []*agentv1.Proof, _ bool, _ []byte) {
+			if slices.ContainsFunc(set, (*agentv1.Proof).GetHolds) {
+				cancel()
+			}
+		}
+		p.requestRound()
+		_ = p.run(ctx)
+		if late := time.Since(began) - elected; late > elected/proofShare {
+			t.Errorf("the leader was reported %s late", late)
+		}
+		if runs["serves"] > 5 {
+			t.Errorf("runs: %v", runs)
+		}
+	})
+}
+
 func TestProofOfCheck(t *testing.T) {
 	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	s := &desired.State{Machine: &agentv1.MachineComponent{Name: "zk-1"}}

@@ -49,6 +49,9 @@ type proofs struct {
 	wake, recheck chan struct{}
 	// proving and checking serialize the rounds of each kind.
 	proving, checking sync.Mutex
+	// requested makes the next round run every health check. lastChecked is when one last did; checking guards it.
+	requested   atomic.Bool
+	lastChecked time.Time
 
 	// mu guards the newest sets.
 	mu     sync.Mutex
@@ -69,6 +72,7 @@ func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() mo
 
 // requestRound asks for a new set soon: something may have changed.
 func (p *proofs) requestRound() {
+	p.requested.Store(true)
 	for _, c := range []chan struct{}{p.wake, p.recheck} {
 		select {
 		case c <- struct{}{}:
@@ -148,7 +152,7 @@ func (p *proofs) between(f func()) {
 // run proves until ctx ends.
 func (p *proofs) run(ctx context.Context) error {
 	var both sync.WaitGroup
-	both.Go(func() { repeat(ctx, p.recheck, checkedEvery, func() bool { return p.check(ctx) }) })
+	both.Go(func() { repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
 	repeat(ctx, p.wake, provenEvery, func() bool { return p.prove(ctx, false) })
 	both.Wait()
 	return nil
