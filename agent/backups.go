@@ -44,7 +44,9 @@ func (a *Agent) tendBackups(ctx context.Context) error {
 			if err := job.Tend(ctx); err != nil {
 				a.config.Logger.Warn("the backup has failed", "error", err)
 			}
-			a.reportFacts(false)
+			if !a.reporter.hasBackup(job.Report()) {
+				a.reportFacts(false)
+			}
 		}
 	}
 	return nil

@@ -212,6 +212,13 @@ func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	}
 }
 
+// hasBackup reports whether the latest facts say the same about the backup.
+func (r *reporter) hasBackup(b *agentv1.BackupReport) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return proto.Equal(r.facts.GetBackup(), b)
+}
+
 // put sends a report if anything has changed. The caller holds the lock.
 func (r *reporter) put(next *agentv1.Report, proofs []*agentv1.Proof, changes []*agentv1.ResourceChange) {
 	if len(proofs) == 0 && len(changes) == 0 && !r.factsPending && proto.Equal(next, r.status) {

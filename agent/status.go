@@ -180,7 +180,12 @@ func (f *statusFile) proven(set []*agentv1.Proof) {
 		state := strings.ToLower(strings.TrimPrefix(p.State.String(), "PROOF_STATE_"))
 		list[i] = ProofStatus{p.Assumption, p.Machine, state, p.Expected, p.Found, p.Remedy}
 	}
-	f.change(func(s *Status) { s.Proofs = list })
+	f.mu.Lock()
+	same := slices.Equal(f.status.Proofs, list)
+	f.mu.Unlock()
+	if !same {
+		f.change(func(s *Status) { s.Proofs = list })
+	}
 }
 
 // ReadStatus reads the status of the agent on a machine.

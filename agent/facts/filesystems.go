@@ -19,7 +19,11 @@ const (
 
 // Filesystems returns the usage of the root file system and of the listed ones that are mounted.
 func Filesystems(h *host.Host, listed []*agentv1.Filesystem) []*agentv1.FilesystemUsage {
-	paths, mounts := []string{"/"}, read(h, "/proc/1/mounts")
+	paths := []string{"/"}
+	if len(listed) == 0 {
+		return usage(h, paths)
+	}
+	mounts := read(h, "/proc/1/mounts")
 	for _, f := range listed {
 		mounted := strings.Contains(mounts, " "+strings.ReplaceAll(h.Resolve(f.Path), " ", `\040`)+" ")
 		if mounted && len(paths) < maxFilesystems {

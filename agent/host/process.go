@@ -131,6 +131,11 @@ func (t *tail) Write(p []byte) (int, error) {
 	return n, nil
 }
 
+// ReadFrom spares each stream the 32 KiB buffer of io.Copy, which would be most of what a health check allocates.
+func (t *tail) ReadFrom(r io.Reader) (int64, error) {
+	return io.CopyBuffer(struct{ io.Writer }{t}, struct{ io.Reader }{r}, make([]byte, 2<<10))
+}
+
 func (t *tail) bytes() []byte {
 	return t.buf[max(0, len(t.buf)-maxOutput):]
 }

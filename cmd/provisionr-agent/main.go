@@ -49,7 +49,7 @@ const (
 	// maxProcs bounds the threads that run Go code: the agent must not compete with the machine's workload.
 	maxProcs = 2
 	// gcPercent and memoryLimit trade CPU time for memory, since an idle agent allocates little.
-	gcPercent   = 40
+	gcPercent   = 100
 	memoryLimit = 16 << 20
 )
 

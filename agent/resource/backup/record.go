@@ -85,9 +85,11 @@ func (j *Job) Tend(ctx context.Context) error {
 		if r.Begun {
 			return j.conclude(ctx, errors.New("it was killed, or the machine went down"), nil)
 		}
+		if !j.saves() {
+			return nil
+		}
 		repo, err := j.repository(ctx)
 		switch {
-		case !j.saves():
 		case err != nil:
 			return j.note(func(r *record) { r.OpenError, r.Tried = j.text(err), "" })
 		case r.OpenError == "" && (!repo.mayCreate() || !installed()):
