@@ -214,7 +214,7 @@ func (a *Agent) wire(boot string) (err error) {
 	c := a.config
 	a.link, err = link.New(link.Config{
 		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: maskedJournal{c.Parts.Commands, c.Host},
-		Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest,
+		Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest, Stored: a.reporter.stored,
 		Dialer: c.Parts.Dialer, Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
 	})
 	if err != nil {

@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/facts"
+	"github.com/provisionr/provisionr/internal/proofsum"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -158,6 +160,15 @@ func (r *reporter) connected() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.whole = true
+}
+
+// stored undoes connected if the servers' digest shows that they have lost nothing.
+func (r *reporter) stored(digest []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if own := proofsum.Of(slices.Collect(maps.Values(r.proofs))); own != nil && bytes.Equal(own, digest) {
+		r.whole = false
+	}
 }
 
 // proven takes a complete set of proofs and reports the changed ones, or all. A proof that has left the set, such as one about a

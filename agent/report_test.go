@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/link"
+	"github.com/provisionr/provisionr/internal/proofsum"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -49,6 +50,33 @@ func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 		}
 		if text := strings.Join(words, " "); text != step.want {
 			t.Errorf("%s: %q, want %q", step.name, text, step.want)
+		}
+	}
+}
+
+func TestAReturningAgentRepeatsProofsUnlessTheServersHaveThem(t *testing.T) {
+	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
+	type proofs = []*agentv1.Proof
+	a, b, detailed, no := proof("a", proven), proof("b", failed), proof("b", failed), proof("a", proven)
+	detailed.Failure, no.Holds = &agentv1.Failure{Cause: "why"}, new(false)
+	for name, c := range map[string]struct {
+		own, stored proofs
+		repeated    int
+	}{
+		"all there":       {proofs{a, b}, proofs{b, a}, 0},
+		"one lost":        {proofs{a, b}, proofs{a}, 2},
+		"an older result": {proofs{a, b}, proofs{a, proof("b", proven)}, 2},
+		"details lost":    {proofs{a, detailed}, proofs{a, b}, 2},
+		"an answer lost":  {proofs{no}, proofs{a}, 1},
+	} {
+		sent := 0
+		r := newReporter("test", func(report *agentv1.Report) { sent += len(report.Proofs) }, nil)
+		r.proven(c.own, false, nil)
+		sent = 0
+		r.connected()
+		r.stored(proofsum.Of(c.stored))
+		if r.proven(c.own, false, nil); sent != c.repeated {
+			t.Errorf("%s: repeated %d proofs, want %d", name, sent, c.repeated)
 		}
 	}
 }

@@ -35,7 +35,7 @@ type Runner interface {
 	Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (exit int, err error)
 }
 
-// Config of a Link. Connected, Ask, Dialer and Program are optional.
+// Config of a Link. Connected, Stored, Ask, Dialer and Program are optional.
 type Config struct {
 	Identity *identity.Identity
 	Store    Store
@@ -50,6 +50,8 @@ type Config struct {
 	Ask func(ctx context.Context, ask *agentv1.Ask) (answer *agentv1.Answer, next func())
 	// Connected is called with the server's name when a session begins, and with "" when it ends.
 	Connected func(server string)
+	// Stored is called with the digest of the proofs that the servers have, if they tell it.
+	Stored func(digest []byte)
 	// Dialer reaches the servers. Nil means TCP.
 	Dialer Dialer
 	// AgentVersion and BootID are sent to the servers.

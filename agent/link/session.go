@@ -181,6 +181,9 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	case *agentv1.ServerMessage_Ask:
 		return s.handleRequest(ctx, m.Ask)
 	case *agentv1.ServerMessage_ReportAck:
+		if digest := m.ReportAck.ProofsDigest; len(digest) > 0 && s.Stored != nil {
+			s.Stored(digest)
+		}
 		s.Outbox.ack(m.ReportAck.Sequence)
 	case *agentv1.ServerMessage_Trust:
 		s.trust(m.Trust)

@@ -10,7 +10,7 @@ import (
 
 // endOverwritten ends the sessions whose committed reports have been replaced, by a restore or by an older report that reached the
 // leader late, or were cut down for older servers. Agents report only changes, so the wrong status would last. In a new session they
-// report everything again.
+// report it again, and their proofs if those differ.
 //
 // Committing the status again would not do: this may be the session that the agent has left.
 //

@@ -105,7 +105,7 @@ func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 	r.mu.Unlock()
 	if hold {
 		// The agent sends nothing more until then. Nothing can be lost: the report is only a status, which each new session repeats.
-		s.acknowledge(in.GetSequence())
+		s.acknowledge(&agentv1.ReportAck{Sequence: in.GetSequence()})
 	}
 	r.signal()
 }
@@ -122,8 +122,8 @@ func awaitsProofs(in *agentv1.Report, proven []byte) bool {
 	return movedOn && uneventful(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
 }
 
-func (s *session) acknowledge(sequence uint64) {
-	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ReportAck{ReportAck: &agentv1.ReportAck{Sequence: sequence}}})
+func (s *session) acknowledge(ack *agentv1.ReportAck) {
+	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_ReportAck{ReportAck: ack}})
 }
 
 // merge puts a newer report over an older one. Both are consumed.
@@ -273,8 +273,12 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		r.dropped = 0
 	}
 	err := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
+	ack := &agentv1.ReportAck{Sequence: r.sequence}
 	switch reported := r.status.GetReported().AsTime(); errs.KindOf(err) {
 	case "":
+		if len(s.committed) == 0 {
+			ack.ProofsDigest = proofsDigest(h.cfg.State.Read(), r)
+		}
 		s.committed = []time.Time{reported}
 	case errs.Invalid, errs.NotFound, errs.Conflict, errs.Denied, errs.Unsupported:
 		h.cfg.Logger.Warn("agent's report refused", "machine", s.machine, "error", err)
@@ -285,7 +289,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		h.reports.putBack(r)
 		return err
 	}
-	s.acknowledge(r.sequence)
+	s.acknowledge(ack)
 	return nil
 }
 

@@ -9056,8 +9056,11 @@ func (x *Facts) GetBackup() *BackupReport {
 }
 
 type ReportAck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// With a session's first committed report, a digest of the agent's proofs as they are stored. Unless it is that of the agent's own,
+	// the agent reports them all again. It may be empty.
+	ProofsDigest  []byte `protobuf:"bytes,2,opt,name=proofs_digest,json=proofsDigest,proto3" json:"proofs_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9097,6 +9100,13 @@ func (x *ReportAck) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *ReportAck) GetProofsDigest() []byte {
+	if x != nil {
+		return x.ProofsDigest
+	}
+	return nil
 }
 
 type Proof struct {
@@ -10420,9 +10430,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12;\n" +
 	"\vfilesystems\x18\t \x03(\v2\x19.agent.v1.FilesystemUsageR\vfilesystems\x12.\n" +
 	"\x06backup\x18\n" +
-	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\"'\n" +
+	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\"L\n" +
 	"\tReportAck\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\"\xed\a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12#\n" +
+	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\xed\a\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
