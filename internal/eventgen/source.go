@@ -23,7 +23,8 @@ var (
 var notReasons = []string{
 	"AgentProgram", "CurrentTerm", "DataDir", "LastVoteCand", "LastVoteTerm", "SignIn", "VpnPeer", "WriteResponse",
 	"AdaptiveCard", "RichTextBlock", "TextRun", // Parts of a message to Teams.
-	"PoolReady", // What triggers call RolloutDone.
+	"PoolReady",                    // What triggers call RolloutDone.
+	"ProvenAt", "ProvenGeneration", // Fields of a machine's status.
 	// No machine returns to pending, a token never changes, and the other states are not those of a whole run.
 	"MachinePending", "TokenChanged", "WorkflowPending", "WorkflowSettling", "WorkflowSkipped", "WorkflowUnknown",
 }
