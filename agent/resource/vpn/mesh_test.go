@@ -208,7 +208,7 @@ func launch(t *testing.T, i int) *remote {
 			t.Errorf("machine %d: %v", i, err)
 		}
 	})
-	shell(t, fmt.Sprintf("ip link add v%d type veth peer name eth0 netns %d; ip link set v%d master br0 up", i, cmd.Process.Pid, i))
+	shell(t, fmt.Sprintf("ip link add v%d type veth peer name eth0 address 02:00:00:00:00:0%[1]d netns %d; ip link set v%[1]d master br0 up", i, cmd.Process.Pid))
 	r := &remote{t: t, name: fmt.Sprintf("machine %d", i), in: in, answer: bufio.NewScanner(out)}
 	r.answer.Buffer(nil, 1<<20)
 	r.do(order{Do: "network"})
@@ -270,6 +270,9 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 		}
 		return serve(o.State.Machine.Vpn.Address)
 	case "join":
+		// Joined networks have routers between them, but these share a link, where strict rp_filter leaves ARP requests from a
+		// joined address unanswered.
+		shell(t, "for i in 2 3; do ip neighbour replace 10.0.0.$i lladdr 02:00:00:00:00:0$i dev eth0 nud permanent; done")
 		shell(t, "echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter\n"+
 			"nft 'table ip t { chain c { type filter hook input priority 0; iifname eth0 ip protocol tcp drop; }; }'")
 		o.State.Programs = p
