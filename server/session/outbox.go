@@ -175,29 +175,18 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 	return nil, nil
 }
 
-// sink is the sending half of a stream.
-type sink interface {
-	Send(*agentv1.ServerMessage) error
-}
-
-// send writes the outbox to the stream until either fails. A write that blocks longer than timeout ends the session.
-func (s *session) send(stream sink, timeout time.Duration) error {
-	stalled := time.AfterFunc(time.Hour, func() { s.end(slow()) })
+// flush writes the outbox to the stream until it is empty, or either fails. A write that blocks longer than timeout ends the session.
+func (s *session) flush(stream agentv1.AgentService_SessionServer, timeout time.Duration) error {
+	stalled := time.AfterFunc(timeout, func() { s.end(slow()) })
 	defer stalled.Stop()
-	stalled.Stop()
 	for {
 		m, err := s.out.next()
-		if err != nil {
-			return err
-		}
 		if m == nil {
-			<-s.out.wake
-			continue
+			return err
 		}
 		stalled.Reset(timeout)
 		if err := stream.Send(m); err != nil {
 			return err
 		}
-		stalled.Stop()
 	}
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"maps"
+	"runtime"
 	"slices"
 	"time"
 
@@ -21,6 +22,8 @@ const (
 	// and carry all that has changed meanwhile: with 10,000 agents, once in 5 s.
 	namesEvery = 500 * time.Microsecond
 	namesBurst = 4
+	// offerBatch is how many sessions are woken before they get to run. With all at once, each step of an API call would wait behind them.
+	offerBatch = 32
 )
 
 // push sends each session its newest desired state until ctx ends. Changes are batched, but new sessions are served immediately.
@@ -153,8 +156,11 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 		}
 		s.out.offerTrust(trusts[s.network])
 		// An agent would apply the part that it understands and ignore the rest. It keeps its last state until the leader has upgraded it.
-		if compiled.Level <= s.level && s.out.offer(compiled) {
-			sent++
+		if compiled.Level > s.level || !s.out.offer(compiled) {
+			continue
+		}
+		if sent++; sent%offerBatch == 0 {
+			runtime.Gosched()
 		}
 	}
 	return sent

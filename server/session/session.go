@@ -173,22 +173,19 @@ func (h *Hub) serve(ctx context.Context, s *session, stream agentv1.AgentService
 	context.AfterFunc(ctx, func() { s.out.fail(context.Cause(ctx)) })
 	go func() { s.end(h.receive(ctx, s, stream)) }()
 	wake(h.opened)
-	return s.send(sinkFunc(func(m *agentv1.ServerMessage) error {
-		// Only the handler's return interrupts a Send that waits for the agent. A goroutine for each message spares idle sessions one.
-		sent := make(chan error, 1)
-		go func() { sent <- stream.Send(m) }()
+	// Only the handler's return interrupts a Send that waits for the agent. A goroutine for each burst spares idle sessions one.
+	for sent := make(chan error, 1); ; <-s.out.wake {
+		go func() { sent <- s.flush(stream, h.cfg.SendTimeout) }()
 		select {
 		case err := <-sent:
-			return err
+			if err != nil {
+				return err
+			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-	}), h.cfg.SendTimeout)
+	}
 }
-
-type sinkFunc func(*agentv1.ServerMessage) error
-
-func (f sinkFunc) Send(m *agentv1.ServerMessage) error { return f(m) }
 
 func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentService_SessionServer) error {
 	for {
