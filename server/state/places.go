@@ -58,7 +58,7 @@ func (s *Snapshot) OccupiedPlaces(pool string) (places []Place) {
 	rows := s.tree(TableMachines, "place").share()
 	for from := key(pool); ; {
 		var next *provisionrv1.Machine
-		rows.AscendGreaterOrEqual(entry{key: string(from)}, takeOne(&next, string(key(pool))))
+		rows.AscendGreaterOrEqual(newEntry(string(from), nil), takeOne(&next, string(key(pool))))
 		if next == nil {
 			return places
 		}

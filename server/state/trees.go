@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"maps"
@@ -15,9 +16,19 @@ const degree = 8
 
 // entry is a row under its key in one index.
 type entry struct {
-	key string
-	row any
+	// head has the key's first bytes. It decides most comparisons without a read of the key, which in a large state misses the cache.
+	head uint64
+	key  string
+	row  any
 }
+
+func newEntry(key string, row any) entry {
+	var head [8]byte
+	copy(head[:], key)
+	return entry{binary.BigEndian.Uint64(head[:]), key, row}
+}
+
+func (e entry) less(o entry) bool { return e.head < o.head || e.head == o.head && e.key < o.key }
 
 // tree holds one index as a copy-on-write B-tree.
 type tree struct {
@@ -52,7 +63,7 @@ type tableIndex struct {
 // emptySnapshot returns a state with an empty tree for each index of the schema.
 func emptySnapshot() Snapshot {
 	s := Snapshot{indexes: map[Table][]tableIndex{}}
-	empty := btree.NewG(degree, func(a, b entry) bool { return a.key < b.key })
+	empty := btree.NewG(degree, entry.less)
 	add := func(t Table, name string, by indexer) {
 		s.indexes[t] = append(s.indexes[t], tableIndex{by, name, len(s.trees)})
 		s.trees = append(s.trees, tree{BTreeG: empty})
@@ -95,21 +106,21 @@ func (s *Snapshot) tree(t Table, index string) *tree {
 
 // get returns the row with a primary key, or nil.
 func get[T any](s *Snapshot, t Table, k []byte) T {
-	e, _ := s.tree(t, idIndex).Get(entry{key: string(k)})
+	e, _ := s.tree(t, idIndex).Get(newEntry(string(k), nil))
 	row, _ := e.row.(T)
 	return row
 }
 
 // first returns the first row of an index whose key begins with the prefix, or nil.
 func first[T any](s *Snapshot, t Table, index string, prefix []byte) (row T) {
-	s.tree(t, index).AscendGreaterOrEqual(entry{key: string(prefix)}, takeOne(&row, string(prefix)))
+	s.tree(t, index).AscendGreaterOrEqual(newEntry(string(prefix), nil), takeOne(&row, string(prefix)))
 	return row
 }
 
 // last returns the last row of an index whose key begins with a prefix made by [key], or nil.
 func last[T any](s *Snapshot, t Table, index string, prefix []byte) (row T) {
 	end := string(prefix[:len(prefix)-1]) + "\x01"
-	s.tree(t, index).DescendLessOrEqual(entry{key: end}, takeOne(&row, string(prefix)))
+	s.tree(t, index).DescendLessOrEqual(newEntry(end, nil), takeOne(&row, string(prefix)))
 	return row
 }
 
@@ -127,7 +138,7 @@ func takeOne[T any](row *T, prefix string) func(entry) bool {
 func scan[T any](s *Snapshot, t Table, index string, prefix []byte) iter.Seq[T] {
 	rows, start := s.tree(t, index), string(prefix)
 	return func(yield func(T) bool) {
-		rows.share().AscendGreaterOrEqual(entry{key: start}, func(e entry) bool {
+		rows.share().AscendGreaterOrEqual(newEntry(start, nil), func(e entry) bool {
 			return strings.HasPrefix(e.key, start) && yield(e.row.(T))
 		})
 	}
@@ -179,7 +190,7 @@ func (i tableIndex) secondaryKey(row any, id string) string {
 }
 
 func (tx *Tx) set(tree int, key string, row any) (before any) {
-	before = tx.trees[tree].set(entry{key, row})
-	tx.store.undo = append(tx.store.undo, undo{tree, entry{key, before}})
+	before = tx.trees[tree].set(newEntry(key, row))
+	tx.store.undo = append(tx.store.undo, undo{tree, newEntry(key, before)})
 	return before
 }

@@ -80,7 +80,7 @@ func (r *VpnAllocator) Allocate() (string, *errs.Error) {
 	free := r.next
 	if r.state.inUse(free) {
 		free = vpnAddress{}
-		r.state.tree(tableVpnGaps, idIndex).AscendGreaterOrEqual(entry{key: string(r.next.key())}, takeOne(&free, string(key(r.next.vpn))))
+		r.state.tree(tableVpnGaps, idIndex).AscendGreaterOrEqual(newEntry(string(r.next.key()), nil), takeOne(&free, string(key(r.next.vpn))))
 	}
 	if !r.prefix.Contains(free.addr) || !r.prefix.Contains(free.addr.Next()) {
 		return "", errs.New(errs.Exhausted, "vpn %s (%s) has no free address", r.next.vpn, r.prefix).
