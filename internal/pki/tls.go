@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -56,12 +57,21 @@ func ServerTLS(c ServerConfig) (*tls.Config, error) {
 	if c.Optional {
 		base.ClientAuth = tls.RequestClientCert
 	}
+	// Each connection keeps its configuration, so those with the same roots share one.
+	type withRoots struct {
+		roots  []*x509.Certificate
+		config *tls.Config
+	}
+	var latest atomic.Pointer[withRoots]
 	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		// The roots' names are sent to the client, so that browsers offer no foreign certificate.
-		forClient := base.Clone()
-		forClient.GetConfigForClient = nil
-		forClient.ClientCAs = pool(c.Roots())
-		return forClient, nil
+		roots, known := c.Roots(), latest.Load()
+		if known == nil || !slices.EqualFunc(known.roots, roots, (*x509.Certificate).Equal) {
+			known = &withRoots{slices.Clone(roots), base.Clone()}
+			// The roots' names are sent to the client, so that browsers offer no foreign certificate.
+			known.config.GetConfigForClient, known.config.ClientCAs = nil, pool(roots)
+			latest.Store(known)
+		}
+		return known.config, nil
 	}
 	return base, nil
 }

@@ -65,6 +65,9 @@ func Listed(members []*agentv1.Member, cidrs ...string) bool {
 		networks = append(networks, network)
 	}
 	outside := func(text string) bool {
+		if text == "" {
+			return false // The error would cost more than an address, for each empty slot.
+		}
 		address, err := netip.ParseAddr(text)
 		return err == nil && !slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
 	}

@@ -141,7 +141,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last time.Time
-	kicked := false
+	kicked, expected := false, 0
 	outages := outageRecorder{caller: caller{Loop: t.Loop}, name: name}
 	for {
 		wait := now.interval
@@ -163,7 +163,8 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 			continue
 		}
 		last, kicked = time.Now(), false
-		l, err := t.listOnce(ctx, name, last, now.timeout)
+		l, err := t.listOnce(ctx, name, last, now.timeout, expected)
+		expected = len(l.Instances)
 		select {
 		case t.results <- result{listing: &listed{name, l}, at: last, err: err}:
 		case <-ctx.Done():
@@ -175,7 +176,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 }
 
 // listOnce returns a listing that is known only if it is complete, and of the account that holds the machines.
-func (t *term) listOnce(ctx context.Context, name string, started time.Time, timeout time.Duration) (planner.Listing, error) {
+func (t *term) listOnce(ctx context.Context, name string, started time.Time, timeout time.Duration, expected int) (planner.Listing, error) {
 	p, err := t.Providers.Provider(name)
 	if err != nil {
 		return planner.Listing{}, err
@@ -183,7 +184,8 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, isGrouped := p.(provider.FirewallGroups)
-	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped, Instances: map[string]provider.Instance{}}
+	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped}
+	l.Instances = make(map[string]provider.Instance, expected)
 	unknown := planner.Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
 	account, unidentified := provider.AccountOf(ctx, p)
 	for instance, err := range p.List(ctx) {
