@@ -2,6 +2,7 @@ package planner
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,8 @@ type sessions struct {
 	complete  bool
 }
 
-// observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent.
+// observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent, except
+// ready ones whose agents are known to back off.
 func (mem *Memory) observe(v View, pools []*budget, agents sessions, now time.Time) {
 	var silent []*provisionrv1.Machine
 	for _, b := range pools {
@@ -30,7 +32,7 @@ func (mem *Memory) observe(v View, pools []*budget, agents sessions, now time.Ti
 			}
 		}
 	}
-	mem.trackMassSilence(silent)
+	mem.trackMassSilence(v.Snapshot, silent)
 	for _, m := range silent {
 		mem.trackOutage(v.Snapshot, m, now)
 	}
@@ -172,11 +174,17 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 
 // trackMassSilence notes that the servers may be what the agents miss: a leader that was frozen or cut off keeps its term, and finds
 // most agents gone.
-func (mem *Memory) trackMassSilence(silent []*provisionrv1.Machine) {
+func (mem *Memory) trackMassSilence(s *state.Snapshot, silent []*provisionrv1.Machine) {
+	undecided := func(m *provisionrv1.Machine) bool {
+		return m.GetStatus().GetPhase() <= degraded && !mem.Presence[m.GetMetadata().GetName()].BacksOff
+	}
+	if !slices.ContainsFunc(silent, undecided) {
+		return
+	}
 	var missed []string
-	for _, m := range silent {
-		if m.GetStatus().GetPhase() <= degraded {
-			missed = append(missed, m.GetMetadata().GetName())
+	for id, seen := range mem.Presence {
+		if !seen.Connected && s.Machine(id).GetStatus().GetPhase() <= degraded {
+			missed = append(missed, id)
 		}
 	}
 	if len(missed) > 1 && 2*len(missed) > len(mem.Presence) {

@@ -28,7 +28,8 @@ func (p *planner) looksAround(b *budget, s *slot) bool {
 	seen, known := p.Presence[id]
 	switch pruned := p.recall(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
-	case known && !seen.Connected: // It depends on the silence of others.
+	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
+		// It depends on the silence of others. For a ready machine whose agent backs off, they can only extend the time that it waits for.
 	case status.GetReboot() != nil, s.Announced != "", s.reclaimed, !b.watched[id].IsZero(), b.harmOfOldAgent(p, m) != "":
 	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
 	case TakesJobs(b.pool, m) && s.rollout.Want.Kind != change.Nothing: // It waits for a survey.

@@ -102,6 +102,13 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool {
 	before, news, kept := t.agents, t.agents.complete != complete, 0
 	t.agents = sessions{connected, complete}
+	if before.complete != complete {
+		for id, seen := range t.Presence {
+			if !seen.Connected {
+				t.touched[id] = true // See [Presence.Unsure].
+			}
+		}
+	}
 	for id := range connected {
 		if before.connected[id] {
 			kept++
