@@ -172,8 +172,10 @@ func (c *Cache) Have() [][]byte {
 
 // known returns a new set of the hashes of all components.
 func (c *Cache) known() map[string]bool {
-	known := maps.Clone(c.have)
-	for _, p := range c.state.MemberParts() {
+	parts := c.state.MemberParts()
+	known := make(map[string]bool, len(c.have)+len(parts))
+	maps.Copy(known, c.have)
+	for _, p := range parts {
 		known[string(p.Ref.Hash)] = true
 	}
 	return known
@@ -235,6 +237,9 @@ func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(e
 func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.state != nil && !c.dirty && c.state.Matches(d) {
+		return new(*c.state), nil // Most sessions begin so.
+	}
 	state, err := c.decoder.Decode(c.state, d)
 	if err != nil {
 		return nil, err

@@ -89,6 +89,20 @@ func TestReload(t *testing.T) {
 	}
 }
 
+func TestUnchangedStateIsNotDecodedAgain(t *testing.T) {
+	c := open(t, t.TempDir())
+	d := proto.CloneOf(fill(t, c, "one"))
+	before := c.Load()
+	d.Components[0], d.Components[1] = d.Components[1], d.Components[0]
+	if s, err := c.Commit(d); err != nil || s.Pool != before.Pool {
+		t.Errorf("the same state was decoded again: %v", err)
+	}
+	d.Wait = true
+	if s, err := c.Commit(d); err != nil || !s.Wait {
+		t.Errorf("a change under the same hash was missed: %v", err)
+	}
+}
+
 func TestDamage(t *testing.T) {
 	tests := []struct {
 		name   string

@@ -1,11 +1,14 @@
 package desired
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/roster"
@@ -59,6 +62,20 @@ func (s *State) Desired() *agentv1.Desired {
 		d.Components = append(d.Components, p.Ref)
 	}
 	return d
+}
+
+// Matches reports whether d describes the state, with its components in any order.
+func (s *State) Matches(d *agentv1.Desired) bool {
+	if !bytes.Equal(s.Hash, d.Hash) || s.PoolGeneration != d.PoolGeneration || s.Wait != d.Wait || !proto.Equal(s.Hold, d.Hold) {
+		return false
+	}
+	hashes := make(map[string][]byte, len(d.Components))
+	for _, ref := range d.Components {
+		hashes[ref.Name] = ref.Hash
+	}
+	own := s.Desired().Components
+	differs := func(ref *agentv1.ComponentRef) bool { return !bytes.Equal(ref.Hash, hashes[ref.Name]) }
+	return len(own) == len(d.Components) && !slices.ContainsFunc(own, differs)
 }
 
 // MemberParts returns the components of the state's membership with their bodies. A nil state has none.
