@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,11 +19,13 @@ import (
 )
 
 const (
-	// attemptTimeout bounds one endpoint: all its addresses, the handshake and the first answer.
+	// attemptTimeout bounds the dial of all addresses of an endpoint, and also the handshake with the first answer.
 	attemptTimeout = 15 * time.Second
 	addressTimeout = 5 * time.Second
 	firstRetry     = 200 * time.Millisecond
 	lastRetry      = time.Minute
+	// shortOutage is the least that an outage counts for when it limits the back-off.
+	shortOutage = 4 * time.Second
 	// stableAfter is how long a session must last to reset the back-off.
 	stableAfter = 10 * time.Second
 	// pingInterval exceeds the servers' 20 s probe interval, so the agent pings only a dead or unreachable server. Servers allow one ping
@@ -34,12 +37,20 @@ const (
 // Dialer opens a connection to a server's host:port.
 type Dialer func(ctx context.Context, endpoint string) (net.Conn, error)
 
+// startingWith returns a Dialer whose first connection is one that is open already.
+func (dial Dialer) startingWith(open net.Conn) Dialer {
+	var used atomic.Bool
+	return func(ctx context.Context, endpoint string) (net.Conn, error) {
+		if used.Swap(true) {
+			return dial(ctx, endpoint)
+		}
+		return open, nil
+	}
+}
+
 // connect returns a client for one endpoint, which dials at its first call. Its buffers are small or shared, because its one stream is
 // almost always idle.
 func connect(endpoint string, config *tls.Config, agentVersion string, dial Dialer) (*grpc.ClientConn, error) {
-	if dial == nil {
-		dial = dialAny
-	}
 	return grpc.NewClient("passthrough:///"+endpoint,
 		grpc.WithTransportCredentials(credentials.NewTLS(config)),
 		grpc.WithContextDialer(dial),
@@ -89,5 +100,15 @@ func retryDelay(failures int) time.Duration {
 	if failures < 10 {
 		d = min(firstRetry<<max(0, failures-1), lastRetry)
 	}
-	return d/2 + rand.N(d/2)
+	return jitter(d)
 }
+
+// reconnectDelay is retryDelay, but at most half as long as the servers have been unreachable.
+func reconnectDelay(failures int, outage time.Duration, cause error) time.Duration {
+	if !unreachable(cause) {
+		return retryDelay(failures)
+	}
+	return min(retryDelay(failures), jitter(max(outage, shortOutage)/2))
+}
+
+func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2) }

@@ -81,6 +81,9 @@ func New(c Config) (*Link, error) {
 	if c.Connected == nil {
 		c.Connected = func(string) {}
 	}
+	if c.Dialer == nil {
+		c.Dialer = dialAny
+	}
 	if c.Ask == nil {
 		c.Ask = refuse
 	}
@@ -89,7 +92,7 @@ func New(c Config) (*Link, error) {
 
 // Run joins if necessary and maintains a session. It returns nil when ctx ends.
 func (l *Link) Run(ctx context.Context) error {
-	failures := 0
+	failures, lost := 0, time.Now()
 	reported := ""
 	for ctx.Err() == nil {
 		lasted, err := l.round(ctx)
@@ -97,7 +100,7 @@ func (l *Link) Run(ctx context.Context) error {
 			break
 		}
 		if lasted >= stableAfter {
-			failures = 0
+			failures, lost = 0, time.Now()
 		}
 		failures++
 		// Log a cause only when it changes, so that a long outage takes one line.
@@ -105,7 +108,7 @@ func (l *Link) Run(ctx context.Context) error {
 			reported = text
 			l.Logger.Warn("no session with a server", "error", err, "hint", errs.HintOf(err), "lasted", lasted.Round(time.Millisecond))
 		}
-		if !times.Sleep(ctx, retryDelay(failures)) {
+		if !times.Sleep(ctx, reconnectDelay(failures, time.Since(lost), err)) {
 			break
 		}
 	}
@@ -132,10 +135,16 @@ func (l *Link) round(ctx context.Context) (time.Duration, error) {
 	return 0, worst(failed)
 }
 
+// unreachable reports whether an error means that no server was there, as opposed to a refusal.
+func unreachable(err error) bool {
+	k := errs.KindOf(err)
+	return k == errs.Unavailable || k == errs.Timeout || k == errs.Canceled
+}
+
 // worst returns the most informative error: it prefers a refusal to an unreachable server.
 func worst(failed []error) error {
 	for _, err := range failed {
-		if k := errs.KindOf(err); k != errs.Unavailable && k != errs.Timeout && k != errs.Canceled {
+		if !unreachable(err) {
 			return err
 		}
 	}
@@ -169,7 +178,19 @@ func (l *Link) runSession(ctx context.Context, endpoint string) (began bool, err
 	if l.Identity.Expired() {
 		return false, errs.New(errs.Unauthenticated, "the machine's certificate has expired")
 	}
-	conn, err := l.connect(endpoint, l.Identity.TLS)
+	// Dial first: a gRPC client costs several times as much as a dial that fails.
+	dialing, cancel := context.WithTimeout(ctx, attemptTimeout)
+	socket, err := l.Dialer(dialing, endpoint)
+	cancel()
+	if err != nil {
+		return false, errs.New(errs.Unavailable, "%w", err)
+	}
+	defer socket.Close()
+	config, err := l.Identity.TLS()
+	if err != nil {
+		return false, err
+	}
+	conn, err := connect(endpoint, config, l.AgentVersion, l.Dialer.startingWith(socket))
 	if err != nil {
 		return false, err
 	}

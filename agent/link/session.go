@@ -230,9 +230,11 @@ func (s *session) component(ctx context.Context, c *agentv1.Component) error {
 func (s *session) commit(ctx context.Context) error {
 	d := s.pending
 	state, err := s.Store.Commit(d)
-	if missing := s.Store.Missing(d); err != nil && len(missing) > 0 && !s.asked {
-		s.asked = true // A stored component was corrupted.
-		return s.want(ctx, missing)
+	if err != nil && !s.asked {
+		if missing := s.Store.Missing(d); len(missing) > 0 {
+			s.asked = true // A stored component was corrupted.
+			return s.want(ctx, missing)
+		}
 	}
 	s.pending = nil
 	if errs.Is(err, errs.Invalid) {
