@@ -24,8 +24,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxDialWait is how long an agent waits for the processor before its attempt to connect counts as failed.
-const maxDialWait = 5 * time.Second
+// dialTimeout is what a real agent allows one address.
+const dialTimeout = 5 * time.Second
 
 // Agents runs the machines of one child, by slot.
 type Agents struct {
@@ -197,13 +197,12 @@ func (m *machine) notify(err error) {
 }
 
 func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
-	// An agent that got its turn just before its own time-out would begin a handshake in vain, and so would all behind it.
-	waiting, cancel := context.WithTimeout(ctx, maxDialWait)
-	defer cancel()
-	if err := m.agents.cpu.await(waiting); err != nil {
-		return nil, err
+	// A real agent does not wait for the processor. The wait counts in the measured times, but must not fail the dial and cause a back-off.
+	_ = m.agents.cpu.await(context.Background())
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil, ctx.Err()
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
+	conn, err := net.DialTimeout("tcp", endpoint, dialTimeout)
 	if err != nil {
 		return nil, err
 	}
