@@ -27,7 +27,7 @@ type busyDay struct {
 	*fleet
 	names *names
 	usage usage
-	// mortal has the living machines that no resize touches, in the order in which they die.
+	// mortal has the living machines of the even pools, in the order in which they die. A resize would remove a dead one first.
 	mortal chan slot
 
 	mu sync.Mutex
@@ -40,7 +40,7 @@ func (f *fleet) day(ctx context.Context) error {
 		return err
 	}
 	d := &busyDay{fleet: f, names: newNames(f), usage: usage{}, noticed: map[string]time.Duration{}}
-	mortal := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.index > d.scaledDown(s.pool) })
+	mortal := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.pool%2 == 1 })
 	d.mortal = make(chan slot, len(mortal))
 	for _, n := range rand.New(rand.NewPCG(1, 1)).Perm(len(mortal)) {
 		d.mortal <- mortal[n]
