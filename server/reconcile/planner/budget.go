@@ -178,7 +178,7 @@ func (b *budget) spend(p *planner) {
 	})
 	b.planHeirs(p)
 	held := 0
-	for _, c := range b.lost {
+	for _, c := range b.provableFirst(b.lost) {
 		s := b.slots[c.machine.GetSpec().GetIndex()]
 		if s.heir != nil && s.living() && !s.copying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {

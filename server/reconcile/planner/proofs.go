@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/firewall"
+	"github.com/provisionr/provisionr/internal/roster"
 	"github.com/provisionr/provisionr/internal/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/poolview"
@@ -206,6 +207,35 @@ func (p *planner) live(m *provisionrv1.Machine) bool {
 	case converging, ready, degraded:
 		seen, known := p.Presence[m.GetMetadata().GetName()]
 		return !known || seen.Connected || seen.Unsure
+	}
+	return false
+}
+
+// provableFirst puts those lost machines last whose replacements no live peer would probe. Such a one would never be proven, and would
+// take the budget that the repair of its peers needs.
+func (b *budget) provableFirst(lost []candidate) []candidate {
+	var first, last []candidate
+	for _, c := range lost {
+		if b.isProbed(b.slots[c.machine.GetSpec().GetIndex()]) {
+			first = append(first, c)
+		} else {
+			last = append(last, c)
+		}
+	}
+	return append(first, last...)
+}
+
+// isProbed reports whether a slot has a live machine close enough before it in the ring: see [roster.AppendPeers].
+func (b *budget) isProbed(s *slot) bool {
+	size := len(b.ordered)
+	if size <= roster.AllPeers {
+		return true
+	}
+	at, _ := slices.BinarySearchFunc(b.ordered, s, byIndex)
+	for back := 1; back <= roster.RingPeers; back++ {
+		if b.ordered[(at+size-back)%size].witness.id != "" {
+			return true
+		}
 	}
 	return false
 }

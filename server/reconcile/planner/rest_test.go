@@ -2,6 +2,7 @@ package planner_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,5 +36,20 @@ func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 	now = now.Add(time.Hour)
 	if got := len(plan(3, true).Actions); got < 47 {
 		t.Errorf("%d actions, want one for each of the 47 that stayed away", got)
+	}
+}
+
+func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
+	s := newScene(24, func(p *provisionrv1.Pool) { p.Spec.Safety.MaxUnavailable = new(uint32(1)) })
+	for index := uint32(2); index <= 20; index++ {
+		s.machine(index, provisionrv1.Phase_PHASE_READY, nil)
+	}
+	for _, index := range []uint32{1, 21, 22, 23, 24} {
+		s.machine(index, provisionrv1.Phase_PHASE_UNREACHABLE, nil).silent(index, epoch).down(index)
+	}
+	now := epoch.Add(2 * time.Hour)
+	got := strings.Join(s.local(func(l *planner.Listing) { l.Started = now }).plan(t, now), "\n")
+	if !strings.Contains(got, "m-web-21 to terminating") || strings.Contains(got, "m-web-1 to terminating") {
+		t.Errorf("want web-21 replaced before web-1, which only the dead probe:\n%s", got)
 	}
 }
